@@ -16,6 +16,7 @@ ifeq ($(origin CXX),default)
 export CC := ccache gcc
 export CXX := ccache g++
 export CCACHE_NOHASHDIR := 1
+export CCACHE_SLOPPINESS := pch_defines,time_macros,include_file_ctime,include_file_mtime
 endif
 endif
 

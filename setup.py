@@ -1,12 +1,12 @@
 """Builds the compiled core.
 
 Every `cython/tenure/**/X.pyx` becomes the extension module of the same dotted name. The pure Raft sources are built a
-second time under `tenure._proof.raft`, and the host's evaluator as `tenure._proof.evaluator`, with the guard switches
-compiled in (TENURE_PROOF): these copies are what the simulator judges, and no production module links them.
+second time under `tenure._dev.proof.raft`, and the host's evaluator as `tenure._dev.proof.evaluator`, with the guard
+switches compiled in (TENURE_PROOF): these copies are what the simulator judges, and no production module links them.
 
 Cython runs when `build_ext` does, so that metadata and source distributions cost nothing.
 
-A wheel carries the product: neither the modules of FOR_TESTS nor what only a debugger reads.
+A wheel carries the product: of `tenure._dev` only what `tenure.sim` needs, and nothing that only a debugger reads.
 
 Environment:
     TENURE_JOBS=N                    compile N modules at a time (default: the cores this process may use)
@@ -23,11 +23,14 @@ Environment:
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import shutil
+import subprocess
 import sys
 import sysconfig
+import threading
 import time
 from pathlib import Path
 
@@ -35,25 +38,17 @@ from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
+from setuptools.modified import newer_group
 
 ROOT = Path(__file__).resolve().parent
 SOURCES = Path("cython")
 PACKAGES = Path("src")
 GENERATED = Path("build/cython")
 PROOF_SOURCES = GENERATED / "proof"
+PRECOMPILED = SOURCES / "precompiled.hpp"
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
-# Modules that only the tests and benchmarks of this repository import, by the beginning of their names below `tenure.`
-FOR_TESTS = (
-    "_fuzz",
-    "_net.endpoint",
-    "_proof.raft.changes",
-    "_proof.raft.describe",
-    "_proof.raft.node",
-    "_redis.trial",
-    "_storage.file_faults",
-    "_store.stress",
-)
+RAFT_DRIVERS = SOURCES / "tenure" / "_dev" / "raft"
 UNSUPPORTED = (
     "tenure runs on Linux alone. On macOS and Windows run it in a container (`docker run --rm -it python:3.13 bash`, "
     "then `pip install tenure` there), on Windows also under WSL 2."
@@ -87,6 +82,7 @@ DIRECTIVES = {
     "binding": False,
     "embedsignature": True,
     "embedsignature.format": "clinic",
+    "emit_code_comments": False,
     "auto_pickle": False,
     "boundscheck": False,
     "wraparound": False,
@@ -100,8 +96,10 @@ ABI3_VERSION = (3, 12)
 WITHOUT_EXPIRY_CHECK = os.environ.get("TENURE_WITHOUT_EXPIRY_CHECK") == "1"
 UNGUARDED = Path("build/unguarded")
 # Modules that the copies for the simulator use in the place of others.
-PROOF_NAMES = {"tenure._raft": "tenure._proof.raft"}
-STAGE_NAMES = dict.fromkeys(("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._proof.stage")
+PROOF_NAMES = dict.fromkeys(("tenure._raft", "tenure._dev.raft"), "tenure._dev.proof.raft")
+STAGE_NAMES = dict.fromkeys(
+    ("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
+)
 EMPTY_ARCHIVE_BYTES = 100
 TELL_S = 15.0
 
@@ -126,14 +124,17 @@ def require_linux() -> None:
 
 def is_for_tests(name: str) -> bool:
     """Whether a wheel leaves out the package or module of this dotted name."""
-    return name.removeprefix("tenure.").startswith(FOR_TESTS)
+    package, _, module = name.rpartition(".")
+    if package == "tenure._dev.proof.raft":
+        return (RAFT_DRIVERS / f"{module}.pyx").exists()
+    return name.startswith("tenure._dev.") and not name.startswith("tenure._dev.proof")
 
 
-def stubs_for_tests() -> dict[str, list[str]]:
+def stubs_for_tests(modules: list[Extension]) -> dict[str, list[str]]:
     """The stubs of modules that a wheel leaves out, by package."""
     found: dict[str, list[str]] = {}
-    for name in FOR_TESTS:
-        package, _, module = f"tenure.{name}".rpartition(".")
+    for name in filter(is_for_tests, (module.name for module in modules)):
+        package, _, module = name.rpartition(".")
         found.setdefault(package, []).append(f"{module}.pyi")
     return found
 
@@ -167,10 +168,9 @@ def generate_proof_sources() -> None:
         (SOURCES, PROOF_SOURCES, {".pyx", ".pxd", ".hpp"}),
         (PACKAGES, PACKAGES, {".pyi"}),
     ):
-        source_folder = source_root / "tenure" / "_raft"
-        target_folder = target_root / "tenure" / "_proof" / "raft"
+        target_folder = target_root / "tenure" / "_dev" / "proof" / "raft"
         wanted = set()
-        for source in sorted(source_folder.iterdir()) if source_folder.exists() else ():
+        for source in (*source_root.glob("tenure/_raft/*"), *source_root.glob("tenure/_dev/raft/*")):
             if source.suffix in suffixes:
                 copy_source(source, target_folder / source.name, PROOF_NAMES)
                 wanted.add(source.name)
@@ -179,7 +179,7 @@ def generate_proof_sources() -> None:
                 stale.unlink()
         for source in (source_root / "tenure" / "_host").glob("evaluator.*"):
             if source.suffix in suffixes:
-                copy_source(source, target_root / "tenure" / "_proof" / source.name, PROOF_NAMES | STAGE_NAMES)
+                copy_source(source, target_root / "tenure" / "_dev" / "proof" / source.name, PROOF_NAMES | STAGE_NAMES)
 
 
 def extensions() -> list[Extension]:
@@ -187,17 +187,16 @@ def extensions() -> list[Extension]:
     chosen = os.environ.get("TENURE_SANITIZE")
     sanitizer = [*SANITIZERS[chosen], "-g", "-fno-omit-frame-pointer"] if chosen else []
     only = tuple(filter(None, os.environ.get("TENURE_ONLY", "").split(",")))
-    if only == ("for-tests",):
-        only = FOR_TESTS
     quick = ["-O0", "-g0"] if os.environ.get("TENURE_QUICK") == "1" else []
     found = []
     for root in (SOURCES, PROOF_SOURCES):
         for source in sorted(root.rglob("*.pyx")):
             name = ".".join(source.relative_to(root).with_suffix("").parts)
-            if only and not name.removeprefix("tenure.").startswith(only):
+            wanted = is_for_tests(name) if only == ("for-tests",) else name.removeprefix("tenure.").startswith(only)
+            if only and not wanted:
                 continue
             macros: list[tuple[str, str | None]] = []
-            if name.startswith("tenure._proof."):
+            if name.startswith("tenure._dev.proof."):
                 macros.append(("TENURE_PROOF", "1"))
             if WITHOUT_EXPIRY_CHECK:
                 macros.append(("TENURE_WITHOUT_EXPIRY_CHECK", "1"))
@@ -274,16 +273,40 @@ class BuildExt(build_ext):
             module.sources = result.sources
             module.depends = with_included_headers(result.depends)
         self.finished, self.told_s = 0, time.monotonic()
+        self.header_lock, self.header_is_compiled = threading.Lock(), False
         super().run()
 
     def build_extension(self, ext: Extension) -> None:
         """Compile one module. Now and then a line says how far that is: all of them take minutes."""
         self.forget_other_flags(ext)
+        if not (self.force or newer_group([*ext.sources, *ext.depends], self.get_ext_fullpath(ext.name), "newer")):
+            return
+        ext.extra_compile_args += self.precompile_header(ext)
         super().build_extension(ext)
         self.finished += 1
         if time.monotonic() > self.told_s + TELL_S:
             self.told_s = time.monotonic()
             print(f"compiled {self.finished} of {len(self.extensions)} modules", file=sys.stderr, flush=True)
+
+    def precompile_header(self, ext: Extension) -> list[str]:
+        """Compile the common headers for the first module that needs them. Returns the flags that use the result.
+
+        Every build does this anew, so the result always fits the compiler, the interpreter and the flags.
+        """
+        header = Path(self.build_temp) / PRECOMPILED.name
+        with self.header_lock:
+            if not self.header_is_compiled:
+                shutil.copy2(PRECOMPILED, header)
+                macros = [macro for macro in ext.define_macros if not macro[0].startswith("TENURE_")]
+                command = [
+                    *self.compiler.compiler_so_cxx,
+                    *(f"-D{name}={value}" for name, value in macros),
+                    *(f"-I{folder}" for folder in self.include_dirs),
+                    *ext.extra_compile_args,
+                ]
+                subprocess.run([*command, "-x", "c++-header", "-c", header, "-o", f"{header}.gch"], check=True)
+                self.header_is_compiled = True
+        return ["-include", str(header), "-fpch-preprocess"]  # ccache needs the last one
 
     def forget_other_flags(self, ext: Extension) -> None:
         """A module that was compiled in another way is not up to date, as one without optimization."""
@@ -324,11 +347,11 @@ class BDistWheel(bdist_wheel):
     def run(self) -> None:
         require_linux()
         whole = self.distribution
+        whole.exclude_package_data = stubs_for_tests(whole.ext_modules)
         whole.ext_modules = [module for module in whole.ext_modules if not is_for_tests(module.name)]
         for module in whole.ext_modules:
             module.extra_link_args.append("-Wl,--strip-all")
         whole.packages = [package for package in whole.packages if not is_for_tests(package)]
-        whole.exclude_package_data = stubs_for_tests()
         # What an earlier build left there would be packed too.
         shutil.rmtree(self.get_finalized_command("build").build_lib, ignore_errors=True)
         super().run()
@@ -336,6 +359,9 @@ class BDistWheel(bdist_wheel):
 
 if ABI3 and (sys.version_info < ABI3_VERSION or sysconfig.get_config_var("Py_GIL_DISABLED")):
     raise SystemExit("TENURE_ABI3=1 needs CPython 3.12 or later with the GIL; build without it for this interpreter")
+
+# Cython allocates millions of objects for a module. By default, the collector scans them again and again.
+gc.set_threshold(1_000_000)
 
 if __name__ == "__main__":  # Cython's workers may import this file, too
     os.chdir(ROOT)

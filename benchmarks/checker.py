@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tenure._proof import linearizability as compiled
+from tenure._dev.proof import linearizability as compiled
 from tenure.sim import Operation, Verdict, check, read_history, write_history
 from tenure.sim.linearizability import MAX_BYTES, MAX_STEPS, Interner, encode
 

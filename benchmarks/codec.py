@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from statistics import median
 
-from tenure._net.endpoint import encode_message, measure_codec
-from tenure._raft.node import Entry, Message
+from tenure._dev.endpoint import encode_message, measure_codec
+from tenure._dev.raft.node import Entry, Message
 
 ROUNDS = 15
 

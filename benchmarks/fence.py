@@ -11,8 +11,9 @@ import time
 from collections.abc import Callable
 from statistics import median
 
+from tenure._bench import load
 from tenure._bench.timing import call_ns
-from tenure._core import clock, stress
+from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
@@ -47,8 +48,8 @@ def measure(rounds: int = 401, count: int = 2_000) -> dict[str, float]:
         {
             "fence from Python": lambda: call_ns(read, count),
             "time.monotonic_ns()": lambda: call_ns(time.monotonic_ns, count),
-            "compiled fence": lambda: stress.fence_loop_ns(checked, count)[0] / count,
-            "compiled clock reading": lambda: stress.clock_loop_ns(count)[0] / count,
+            "compiled fence": lambda: load.fence_loop_ns(checked, count)[0] / count,
+            "compiled clock reading": lambda: load.clock_loop_ns(count)[0] / count,
         },
         rounds,
     )

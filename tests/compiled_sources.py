@@ -28,11 +28,11 @@ def compiled_modules() -> dict[str, Path]:
     """The main source of every module that `setup.py` builds, proof copies included, by dotted name."""
     found = {module_name(source): source for source in sorted(SOURCES.rglob("*.pyx"))}
     copies = {
-        name.replace("tenure._raft.", "tenure._proof.raft."): source
+        f"tenure._dev.proof.raft.{source.stem}": source
         for name, source in found.items()
-        if name.startswith("tenure._raft.")
+        if name.startswith(("tenure._raft.", "tenure._dev.raft."))
     }
-    return found | copies | {"tenure._proof.evaluator": found["tenure._host.evaluator"]}
+    return found | copies | {"tenure._dev.proof.evaluator": found["tenure._host.evaluator"]}
 
 
 def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str]:
@@ -71,8 +71,8 @@ def dependencies(source: Path) -> set[Path]:
         if path.suffix != ".hpp":
             for name in imported_names(path, when_compiled=True):
                 # The proof build cimports copies that live outside `cython/`; what they are made from does.
-                name = name.replace("tenure._proof.raft", "tenure._raft")
-                parts = name.replace("tenure._proof.evaluator", "tenure._host.evaluator").split(".")
+                name = name.replace("tenure._dev.proof.raft", "tenure._raft")
+                parts = name.replace("tenure._dev.proof.evaluator", "tenure._host.evaluator").split(".")
                 waiting.extend(
                     SOURCES.joinpath(*parts[:length]).with_suffix(".pxd") for length in (len(parts), len(parts) - 1)
                 )

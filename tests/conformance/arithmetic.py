@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.conformance.transcript import BadTranscript, Directive
 
-from tenure._raft.node import committed_index, vote_result
+from tenure._dev.raft.node import committed_index, vote_result
 
 
 class Arithmetic:

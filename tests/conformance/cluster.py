@@ -35,7 +35,7 @@ from tests.conformance.threads import LocalMessage, StorageThreads, Work
 from tests.conformance.transcript import BadTranscript, Directive
 
 from tenure._core.lease import Lease
-from tenure._raft.node import Configuration, Entry, Message, RawNode, Ready, Snapshot, describe_entries
+from tenure._dev.raft.node import Configuration, Entry, Message, RawNode, Ready, Snapshot, describe_entries
 from tenure.errors import TenureError
 
 UNITS = {"ns": 1, "us": 1_000, "ms": 1_000_000, "s": 1_000_000_000}

@@ -10,7 +10,7 @@ import re
 
 from tests.conformance.transcript import BadTranscript, Directive
 
-from tenure._raft.changes import Change, Changer
+from tenure._dev.raft.changes import Change, Changer
 from tenure.errors import TenureError
 
 # The core's name for a refusal, and what the files print for it.

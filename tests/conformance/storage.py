@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from tenure._raft.node import Configuration, Entry, HardState, Ready, Snapshot
+from tenure._dev.raft.node import Configuration, Entry, HardState, Ready, Snapshot
 
 
 @dataclass

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from tenure._raft.node import Entry, HardState, Message, RawNode, Ready, Snapshot, describe_entries
+from tenure._dev.raft.node import Entry, HardState, Message, RawNode, Ready, Snapshot, describe_entries
 
 APPEND_THREAD, APPLY_THREAD = "AppendThread", "ApplyThread"
 

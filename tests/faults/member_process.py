@@ -34,6 +34,7 @@ import ctypes
 import dataclasses
 import faulthandler
 import gc
+import importlib
 import json
 import logging
 import os
@@ -63,6 +64,14 @@ logger = logging.getLogger(__name__)
 PR_SET_PDEATHSIG = 1
 MAX_LINE_BYTES = 1 << 20
 GRACE_S = 5.0
+
+
+def module_of_this_build(name: str, former_name: str):
+    """This program also runs on former releases, where some private modules had other names."""
+    try:
+        return importlib.import_module(f"tenure.{name}")
+    except ModuleNotFoundError:
+        return importlib.import_module(f"tenure.{former_name}")
 
 
 def expiry_is_checked() -> bool:
@@ -250,7 +259,7 @@ class Server:
         }
 
     def do_campaign(self, request: dict) -> dict:
-        from tenure._host.core import CAMPAIGN
+        CAMPAIGN = module_of_this_build("_host.python.host_core", "_host.core").CAMPAIGN
 
         return {"out": list(self.engine._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + 1_000_000_000) or ())[:1]}
 
@@ -326,8 +335,7 @@ async def given_up(call: Any, key: str, arguments: list, limit_s: float, give_up
 
 def storage_fault(request: dict) -> dict:
     """Faults of the disk that begin while the member runs."""
-    from tenure._storage import file_faults
-
+    file_faults = module_of_this_build("_dev.file_faults", "_storage.file_faults")
     getattr(file_faults, request["what"])(*request.get("arguments", []))
     return {}
 
@@ -363,8 +371,7 @@ def main() -> None:
 
     faults = os.environ.get("TENURE_STORAGE_FAULTS")
     if faults:
-        from tenure._storage import file_faults
-
+        file_faults = module_of_this_build("_dev.file_faults", "_storage.file_faults")
         file_faults.configure(faults)  # before anything is opened
     machine = KeyValueMachine()
     began_with = json.loads(arguments.bootstrap)

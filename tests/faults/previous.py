@@ -18,8 +18,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "tests" / "releases.txt"
 PREVIOUS = ROOT / "build" / "previous"
-WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store"  # _kv: of the first release
-WHAT_COMMANDS_NEED = "_dynamodb,_proof"
+WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store,_dev.file_faults"  # _kv: of the first release
+WHAT_COMMANDS_NEED = "_dynamodb,_dev.proof,_proof"  # _proof: its name in earlier releases
 
 
 def git(*arguments: str) -> bytes:

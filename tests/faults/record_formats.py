@@ -18,13 +18,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from tenure._dev.endpoint import encode_message
+from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
 from tenure._net import frame, handshake
-from tenure._net.endpoint import encode_message
-from tenure._raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
 from tenure._redis.codec import decode, encode
-from tenure._store import once, transaction
+from tenure._store import deduplication, transaction
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 from tenure.config import Config
 from tenure.engine.native import NativeEngine
 
@@ -108,7 +108,7 @@ def requests() -> dict[str, bytes]:
     return {
         "redis": encode([b"SET", b"key", b"x" * 300], database=3, protocol=2),
         "transaction": transaction.encode(2, 12345, reads, ranges, writes),
-        "once": once.encode(0xFEDCBA9876543210, 8, 5, encode([b"INCR", b"counter"])),
+        "once": deduplication.encode(0xFEDCBA9876543210, 8, 5, encode([b"INCR", b"counter"])),
     }
 
 

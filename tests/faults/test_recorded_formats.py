@@ -16,13 +16,13 @@ import pytest
 from tests.faults import damage, record_formats
 
 from tenure import errors
+from tenure._dev.endpoint import decode_message
+from tenure._dev.raft.node import MESSAGE_TYPES
 from tenure._net import frame, handshake
-from tenure._net.endpoint import decode_message
-from tenure._raft.node import MESSAGE_TYPES
 from tenure._redis.codec import encode
 from tenure._storage.wal import crc32c
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import HostByHand, StoreByHand
+from tenure._store.store_by_hand import HostByHand, StoreByHand
 from tenure.config import Config
 from tenure.engine.native import NativeEngine
 

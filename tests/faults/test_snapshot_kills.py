@@ -15,12 +15,15 @@ import pytest
 pytestmark = pytest.mark.alone  # how soon is part of what it says
 
 PROGRAM = """
-import asyncio, sys
+import asyncio, os, sys
+from tenure._dev import file_faults
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine
 
+if faults := os.environ["TENURE_STORAGE_FAULTS"]:
+    file_faults.configure(faults)
 folder, port, first = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 machine = KeyValueMachine()
 engine = NativeEngine(

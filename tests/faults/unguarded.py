@@ -52,7 +52,7 @@ def modules_that_look_at_leases() -> list[str]:
     return [
         ".".join(path.relative_to(generated).with_suffix("").parts)
         for path in sorted(generated.rglob("*.cpp"))
-        if not path.is_relative_to(generated / "_proof") and set(LEAF.findall(path.read_text())) & headers
+        if not path.is_relative_to(generated / "_dev") and set(LEAF.findall(path.read_text())) & headers
     ]
 
 

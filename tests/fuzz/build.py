@@ -59,7 +59,7 @@ def modules_under_test() -> list[str]:
     """The targets, and every module that they cimport from, near or far."""
     files = set()
     for name, source in compiled_modules().items():
-        if name.startswith("tenure._fuzz."):
+        if name.startswith("tenure._dev.fuzz."):
             files |= dependencies(source)
     needed = {module_name(path) for path in files if path.suffix in {".pxd", ".pyx"}}
     waiting = [name for name in needed if name in compiled_modules()]

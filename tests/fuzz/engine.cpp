@@ -1,4 +1,4 @@
-// What stands between libFuzzer and a target of `tenure._fuzz`: the input goes in, the invariant that did not hold comes out
+// What stands between libFuzzer and a target of `tenure._dev.fuzz`: the input goes in, the invariant that did not hold comes out
 // as an abort with its text, and the memory that the target held meanwhile is counted. Loaded before everything else, so
 // that the instrumented modules find libFuzzer's side of the instrumentation here. One target a process.
 #include <atomic>

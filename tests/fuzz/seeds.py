@@ -15,14 +15,14 @@ from typing import Any
 from tests.faults import record_formats
 from tests.fuzz import archive
 
-from tenure._host.roster import RosterView
+from tenure._dev.endpoint import encode_message
+from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
+from tenure._host.peers.roster import RosterView
 from tenure._net import frame, handshake
-from tenure._net.endpoint import encode_message
-from tenure._raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
 from tenure._storage import records
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 
 CORPUS = Path(__file__).with_name("corpus")
 CLUSTER = bytes(range(16))

@@ -9,7 +9,7 @@ from tests.fuzz import seeds
 from tests.fuzz.__main__ import CANARY, TARGETS
 from tests.fuzz.inputs import KEPT
 
-from tenure._fuzz import targets
+from tenure._dev.fuzz import targets
 
 # Nothing in these is meant to be accepted (by the core: to be committed).
 REFUSED = {

@@ -123,10 +123,13 @@ def test_a_compiler_without_the_libraries_is_none(tmp_path, monkeypatch):
 @pytest.mark.long
 def test_every_module_that_a_target_touches_is_instrumented():
     modules = build.modules_under_test()
-    assert {"tenure._fuzz.targets", "tenure._net.resp", "tenure._storage.recovery", "tenure._store.store"} <= set(
-        modules
-    )
-    assert not [name for name in modules if name.startswith(("tenure._proof", "tenure._bench"))]
+    assert {
+        "tenure._dev.fuzz.targets",
+        "tenure._net.resp",
+        "tenure._storage.wal_recovery",
+        "tenure._store.store",
+    } <= set(modules)
+    assert not [name for name in modules if name.startswith(("tenure._dev.proof", "tenure._bench"))]
 
 
 def test_the_arguments_of_the_command():

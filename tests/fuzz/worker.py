@@ -11,7 +11,7 @@ import sys
 from tests.fuzz.build import engine_library
 from tests.fuzz.inputs import KEPT
 
-from tenure._fuzz import targets
+from tenure._dev.fuzz import targets
 
 
 def main() -> int:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tenure._proof import model_search
+from tenure._dev.proof import model_search
 from tenure.sim.model import GAPS, INVARIANTS, LONG_WORLDS, NOT_EXPRESSED, WORLDS, Result, World, explore, main
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "model.md"

@@ -19,7 +19,7 @@ from compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, importe
 # Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
 # an environment variable of the tests asks for it.
 NOBODY_SAYS_SO = {"tenure._core.capsule"}
-TESTS_SAY_SO = {"tenure._storage.file_faults"}
+FOR_TESTS = {PACKAGES / "tenure" / "_dev" / name for name in ("fuzz", "raft")}
 
 
 def imported_by_python(path):
@@ -34,10 +34,8 @@ def imported_by_python(path):
 def modules_of_the_product():
     """The compiled modules that the Python ones import, and those that they need."""
     every = compiled_modules()
-    python = [path for path in (PACKAGES / "tenure").rglob("*.py") if path.parent.name != "_fuzz"]
-    waiting = [
-        name for path in python for name in imported_by_python(path) if name in every and name not in TESTS_SAY_SO
-    ]
+    python = [path for path in (PACKAGES / "tenure").rglob("*.py") if path.parent not in FOR_TESTS]
+    waiting = [name for path in python for name in imported_by_python(path) if name in every]
     waiting.extend(NOBODY_SAYS_SO)
     found = set()
     while waiting:
@@ -47,8 +45,8 @@ def modules_of_the_product():
         found.add(module)
         for path in (every[module], every[module].with_suffix(".pxd")):
             for name in imported_names(path) if path.exists() else ():
-                if module.startswith("tenure._proof.raft."):
-                    name = name.replace("tenure._raft.", "tenure._proof.raft.")
+                if module.startswith("tenure._dev.proof.raft."):
+                    name = name.replace("tenure._raft.", "tenure._dev.proof.raft.")
                 waiting.extend({name, name.rpartition(".")[0]} & every.keys())
     return found
 
@@ -59,7 +57,7 @@ def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_o
         names = set(archive.namelist())
         libraries = {name.partition(".")[0]: archive.read(name) for name in names if name.endswith(".so")}
     expected = {name.replace(".", "/") for name in modules_of_the_product()}
-    assert libraries.keys() == expected, "setup.py lists under FOR_TESTS what a wheel leaves out"
+    assert libraries.keys() == expected, "`is_for_tests` in setup.py says what a wheel leaves out"
     assert [name for name, content in libraries.items() if b".debug_info" in content or b".symtab" in content] == []
     compiled = {name.replace(".", "/") for name in compiled_modules()}
     assert {name.removesuffix(".pyi") for name in names if name.endswith(".pyi")} & compiled == {
@@ -69,7 +67,9 @@ def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_o
     assert {PurePosixPath(name).suffix for name in names} & {".pyx", ".cpp", ".c"} == set()
     # of the declarations, only the public interface
     assert {name for name in names if name.endswith((".pxd", ".hpp"))} <= {"tenure/capi.pxd", "tenure/capi.hpp"}
-    python_sources = {str(path.relative_to(PACKAGES)) for path in PACKAGES.rglob("*.py") if path.parent.name != "_fuzz"}
+    python_sources = {
+        str(path.relative_to(PACKAGES)) for path in PACKAGES.rglob("*.py") if path.parent not in FOR_TESTS
+    }
     assert {name for name in names if name.endswith(".py")} == python_sources
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
@@ -79,7 +79,7 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     with tarfile.open(sdist) as archive:
         names = {name.partition("/")[2] for name in archive.getnames()}
     assert names >= {"setup.py", "pyproject.toml", "LICENSE", "README.md", "tests/conftest.py", "src/tenure/py.typed"}
-    copies = {name for name in compiled_modules() if ".raft." in name or name == "tenure._proof.evaluator"}
+    copies = {name for name in compiled_modules() if ".proof.raft." in name or name == "tenure._dev.proof.evaluator"}
     sources = {f"cython/{name.replace('.', '/')}.pyx" for name in compiled_modules().keys() - copies}
     assert names >= sources
     assert [name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")] == []

@@ -8,11 +8,10 @@ import pytest
 
 from compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name
 
-# Each may use those after it. `_bench`, `_proof` and `_fuzz` judge: nobody below knows of them.
+# Each may use those after it. `_bench` and `_dev` judge: nobody below knows of them.
 COMPILED_ORDER = (
     "_bench",
-    "_proof",
-    "_fuzz",
+    "_dev",
     "capi",
     "_dynamodb",
     "_redis",
@@ -52,7 +51,7 @@ def test_a_compiled_source_uses_only_what_stands_below_it(path):
 def test_what_is_cimported_is_found_where_no_tenure_is_installed(path):
     """`from package cimport module` finds the module by the installed package: no wheel could be built elsewhere."""
     named = [package for package, compiled, _ in FROM_IMPORT.findall(path.read_text()) if compiled]
-    copies = {"_proof.raft": "_raft", "_proof.evaluator": "_host.evaluator"}
+    copies = {"_dev.proof.raft": "_raft", "_dev.proof.evaluator": "_host.evaluator"}
     ours = {package for package in named if package.startswith("tenure")}
     for copy, source in copies.items():
         ours = {package.replace(copy, source) for package in ours}
@@ -95,11 +94,11 @@ def python_imports(path) -> set[str]:
     return found
 
 
-def test_only_the_simulator_knows_the_proof_build():
+def test_only_the_simulator_imports_development_code():
     users = {
         str(path.relative_to(PACKAGES / "tenure"))
         for path in (PACKAGES / "tenure").rglob("*.py*")
         if path.suffix in {".py", ".pyi"}
-        if any(name.startswith("tenure._proof") for name in python_imports(path))
+        if any(name.startswith("tenure._dev") for name in python_imports(path))
     }
-    assert {user for user in users if not user.startswith(("sim/", "_proof/"))} == set()
+    assert {user for user in users if not user.startswith(("sim/", "_dev/"))} == set()

@@ -20,19 +20,20 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release, blob_retain
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport EVALUATION_DONE
+from tenure._core.fence cimport Fence, fence
 from tenure._core.posix cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
 )
 from tenure._core.queue cimport queue_open, queue_pop_batch, queue_size
-from tenure._core.state_machine cimport PREFETCH_FAR, PREFETCH_NEAR, NativeMachine, StateMachine
+from tenure._core.state_machine cimport NativeMachine, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport (
     loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_open,
 )
-from tenure._host.core cimport HostCore
 from tenure._host.host_state cimport Host
+from tenure._host.python.host_core cimport HostCore
 from tenure._host.submissions cimport SUBMIT_PROPOSE, SUBMIT_READ, Submission, host_submit, submission_free
 from tenure._host.waiter cimport (
     Inbox, Waiter, inbox_new, inbox_release, inbox_retain, waiter_new, waiter_release, waiter_wait,
@@ -375,11 +376,6 @@ def together(
         free(t)
 
 
-cdef inline void fetch(const StateMachine* machine, Commands commands, size_t at, int stage) noexcept nogil:
-    if at < commands.count:
-        machine.prefetch(machine.self, commands.blobs[at].bytes(), commands.blobs[at].size, stage)
-
-
 def apply_all(NativeMachine machine not None, Commands commands not None) -> int:
     """Nanoseconds to apply what was `evaluated` to a machine that no host has."""
     cdef StateMachine* target = &machine.machine
@@ -393,9 +389,6 @@ def apply_all(NativeMachine machine not None, Commands commands not None) -> int
     with nogil:
         begin_ns = clock_monotonic_ns()
         for i in range(commands.count):
-            if target.prefetch != NULL:
-                fetch(target, commands, i + PREFETCH_FAR, 0)
-                fetch(target, commands, i + PREFETCH_NEAR, 1)
             result = NULL
             command = commands.blobs[i]
             applied = target.apply(target.self, i + 1, 1, command.bytes(), command.size, &result)
@@ -406,3 +399,25 @@ def apply_all(NativeMachine machine not None, Commands commands not None) -> int
     if not applied:
         raise MemoryError("the machine cannot go on")
     return end_ns - begin_ns
+
+
+def fence_loop_ns(Fence checked not None, int64_t count) -> tuple[int, int]:
+    """Nanoseconds for `count` compiled fences, and how many of them held."""
+    cdef int64_t _i, held = 0, begin_ns, end_ns
+    with nogil:
+        begin_ns = clock_monotonic_ns()
+        for _i in range(count):
+            held += fence(checked.lease, checked.applied) >= 0
+        end_ns = clock_monotonic_ns()
+    return end_ns - begin_ns, held
+
+
+def clock_loop_ns(int64_t count) -> tuple[int, int]:
+    """Nanoseconds for `count` readings of the lease clock, and how many of them succeeded."""
+    cdef int64_t _i, held = 0, begin_ns, end_ns
+    with nogil:
+        begin_ns = clock_monotonic_ns()
+        for _i in range(count):
+            held += clock_now_ns() > 0
+        end_ns = clock_monotonic_ns()
+    return end_ns - begin_ns, held

@@ -14,7 +14,7 @@ from tenure._core.vec cimport Vec
 
 cdef enum EvaluationCode:
     EVALUATION_DONE = 0         # `answer` says what came of it, be it a refusal
-    EVALUATION_WAITS = 1        # nothing was changed and nothing answered: it may be made again when `woken` names its ticket
+    EVALUATION_BLOCKED = 1        # nothing was changed and nothing answered: it may be made again when `woken` names its ticket
     EVALUATION_PAUSED = 2       # it is not over: `resume`, until it is. Nothing else is evaluated meanwhile; see `beside`
     EVALUATION_MALFORMED = 3    # no request of this machine's: nothing was changed
     EVALUATION_NO_MEMORY = 4    # ... for the answer, or for what is evaluated: nothing was changed

@@ -4,26 +4,26 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._host.acquaintance cimport (
-    DATA_IDENTITY, Greeting, acquaintance_greeted, acquaintance_reached, acquaintance_refused, acquaintance_refutes,
-    acquaintance_shares_group,
-)
 from tenure._host.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
 from tenure._host.forwarder cimport forwarder_data, forwarder_data_group, forwarder_unreachable
 from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.identity cimport identity_assigned, identity_refused
 from tenure._host.member cimport (
     OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_watch_lease,
 )
-from tenure._host.neighbours cimport neighbours_data, neighbours_greet
+from tenure._host.peers.identity cimport identity_assigned, identity_refused
+from tenure._host.peers.links cimport links_data, links_greet
+from tenure._host.peers.peer_info cimport (
+    DATA_IDENTITY, Greeting, peer_info_greeted, peer_info_reached, peer_info_refused, peer_info_refutes,
+    peer_info_shares_group,
+)
+from tenure._host.peers.roster cimport DATA_ROSTER
 from tenure._host.replica cimport Replica
-from tenure._host.roster cimport DATA_ROSTER
-from tenure._host.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
+from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
+from tenure._raft.membership_status cimport raft_word_of
 from tenure._raft.raft cimport raft_report_unreachable
-from tenure._raft.standing cimport raft_word_of
 from tenure._raft.types cimport MSG_SNAP, Message
 
 
@@ -76,20 +76,20 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
 cdef void connected(void* context, uint64_t peer) noexcept nogil:
     cdef Host* host = <Host*>context
     cdef uint32_t i
-    acquaintance_reached(&host.acquaintances, peer)
-    neighbours_greet(&host.neighbours, &host.acquaintances, own_member(host), host.transport, peer)
+    peer_info_reached(&host.acquaintances, peer)
+    links_greet(&host.neighbours, &host.acquaintances, own_member(host), host.transport, peer)
     for i in range(host.fronts_count):
         host.fronts[i].reached(host.fronts[i].self, peer)
 
 
 cdef void greeted(Host* host, uint64_t by, const char* bytes, uint32_t size, bint stranger) noexcept nogil:
     cdef Member* m = own_member(host)
-    if not acquaintance_greeted(&host.acquaintances, m, by, bytes, size, stranger):
+    if not peer_info_greeted(&host.acquaintances, m, by, bytes, size, stranger):
         return
-    neighbours_data(
+    links_data(
         &host.neighbours, by, bytes + sizeof(Greeting), size - <uint32_t>sizeof(Greeting),
-        acquaintance_shares_group(&host.acquaintances, m, by))
-    if acquaintance_refutes(&host.acquaintances, m, by):
+        peer_info_shares_group(&host.acquaintances, m, by))
+    if peer_info_refutes(&host.acquaintances, m, by):
         member_fail(m, OUTCOME_BEGUN_ANEW, OUTCOME_UNKNOWN)
 
 
@@ -101,7 +101,7 @@ cdef void introduced(void* context, uint64_t stranger, uint32_t kind, const char
 cdef void refused(void* context, uint64_t by, uint64_t to, const Refused* why, bint here) noexcept nogil:
     cdef Host* host = <Host*>context
     if by != own_member(host).id:       # a connection to itself, by an old address
-        acquaintance_refused(&host.acquaintances, by, why, here)
+        peer_info_refused(&host.acquaintances, by, why, here)
         identity_refused(&host.identity, by, to, why, here, clock_now_ns())
 
 

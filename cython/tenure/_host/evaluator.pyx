@@ -38,7 +38,7 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_WAITS,
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED,
 )
 from tenure._core.fence cimport fence
 from tenure._host.member cimport (
@@ -364,7 +364,7 @@ cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept 
         code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
     if code == EVALUATION_PAUSED:
         e.paused = r[0]
-    elif code == EVALUATION_WAITS:
+    elif code == EVALUATION_BLOCKED:
         park(e, r)
     else:
         if code == EVALUATION_DONE:

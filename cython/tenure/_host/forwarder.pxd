@@ -16,7 +16,7 @@ cdef enum:
 
 cdef enum SubmitFlags:
     AWAIT_APPLY = 1             # answered once it is applied here, wherever it was applied first
-    # A request that is carried out once however often it is made (_store/once.pxd), and that may wait for longer than any
+    # A request that is deduplicated (_store/deduplication.pxd), and that may wait for longer than any
     # limit: it is made again until its outcome is known, or its caller is gone.
     REPEATABLE = 2
     # Such a request that does not wait: it is made again as long as nothing that came after it has gone ahead.
@@ -52,8 +52,8 @@ cdef struct Delivery:
     uint64_t index_term
     Blob* value
     # Of one that is NUMBERED.
-    uint64_t line               # those of one line keep their order, also when they are made again (_store/once.pxd)
-    uint64_t once_number        # 0: it has not left this process
+    uint64_t line               # those of one line keep their order, also when they are made again (_store/deduplication.pxd)
+    uint64_t dedup_number        # 0: it has not left this process
     uint64_t seat               # one that may wait for long has a session for itself; 0: it shares one
     Delivery* older             # those that share it, in order, until they have an outcome
     Delivery* newer
@@ -89,7 +89,7 @@ cdef struct Forwarder:
     uint32_t sent_count
     uint32_t patient_count      # of them, those that have time
     Vec[Delivery*] to_apply     # took effect, not applied here yet
-    uint64_t last_once_number
+    uint64_t last_dedup_number
     Delivery* oldest_numbered   # of those that share a session
     Delivery* newest_numbered
     uint64_t seats              # sessions that were taken by one for itself

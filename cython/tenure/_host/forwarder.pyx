@@ -11,7 +11,7 @@ Nothing is done twice. A command is sent for a term, and the leader of that term
 and "another entry stands in its place" are certain, and such a command waits for the next leader, as long as its caller does.
 What a connection that broke took along is unknown, and is sent again only where the request says that this does no harm.
 
-What is sent again has a number by which the store knows it (`_store/once.pxd`): its caller's, or one that it gets here when it
+A repeated request has a number for `_store/deduplication.pxd`: its caller's, or one that it gets here when it
 first leaves this process, and keeps from then on, wherever it is evaluated. What is only evaluated here needs none.
 
 The store keeps its answers for a day. Who was suspended, or found no leader, for half as long sends nothing again.
@@ -44,7 +44,7 @@ from tenure._net.transport cimport PeerStatistics, transport_send_data, transpor
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._store.once cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, once_head, once_join
+from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, dedup_head, dedup_join
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # of commands that were not handed on
@@ -150,14 +150,14 @@ cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
         else:
             d.older.newer = d
         f.newest_numbered = d
-    f.last_once_number += 1
-    d.once_number = f.last_once_number
+    f.last_dedup_number += 1
+    d.dedup_number = f.last_dedup_number
     return True
 
 
 cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
     """It has an outcome."""
-    if d.once_number == 0:
+    if d.dedup_number == 0:
         return
     if d.seat:
         f.free_seats.push(d.seat)
@@ -175,17 +175,17 @@ cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
 cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) noexcept nogil:
     """As the head of its request; how many bytes that is."""
     if d.seat:
-        return once_head(into, f.incarnation + d.seat * SPREAD, d.once_number, d.once_number)
-    return once_head(
-        into, ~f.incarnation, number_in_line(d.once_number, d.line), number_in_line(f.oldest_numbered.once_number, 0))
+        return dedup_head(into, f.incarnation + d.seat * SPREAD, d.dedup_number, d.dedup_number)
+    return dedup_head(
+        into, ~f.incarnation, number_in_line(d.dedup_number, d.line), number_in_line(f.oldest_numbered.dedup_number, 0))
 
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
     """For an evaluation here. Null without memory."""
     cdef char head[MOST_HEAD_BYTES]
-    if d.once_number == 0:
+    if d.dedup_number == 0:
         return blob_retain(d.command)
-    return once_join(head, write_number(f, d, head), d.command)
+    return dedup_join(head, write_number(f, d, head), d.command)
 
 
 cdef bint is_answer(int32_t code, uint64_t index) noexcept nogil:
@@ -263,7 +263,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 
 cdef bint may_repeat(Delivery* d) noexcept nogil:
     """Nobody knows what became of it. Not without end: it may be what the leaders die of."""
-    if d.flags & NUMBERED and d.once_number == 0:
+    if d.flags & NUMBERED and d.dedup_number == 0:
         return False                                      # it was evaluated here, and nobody would know it again
     d.lost += 1
     d.doubted_term = d.term
@@ -494,7 +494,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
     head.forward.request_id = <uint64_t>(entry.generation + 1) << 32 | slot
     head.forward.term = f.term
     if d.flags & NUMBERED:
-        if d.once_number == 0 and not give_number(f, d):
+        if d.dedup_number == 0 and not give_number(f, d):
             return False
         head_size += write_number(f, d, head.once)
     if not transport_send_data(

@@ -10,18 +10,18 @@ from tenure._core.posix cimport (
 )
 from tenure._core.queue cimport queue_close, queue_drained, queue_free, queue_open, queue_pop_batch
 from tenure._core.wakeup cimport loop_wakeup_close, loop_wakeup_notify, loop_wakeup_open, wakeup_notify
-from tenure._host.acquaintance cimport acquaintance_release
 from tenure._host.evaluator cimport evaluator_free
 from tenure._host.forwarder cimport forwarder_free
 from tenure._host.host_state cimport Host, HostConfig, host_threads_free, host_threads_new
+from tenure._host.log_writer cimport writer_start, writer_stop
 from tenure._host.loop cimport WAKEUP_TOKEN, loop_body
 from tenure._host.member cimport OUTCOME_CLOSED, ApplyBatch, member_release
-from tenure._host.neighbours cimport neighbours_release
+from tenure._host.peers.links cimport links_release
+from tenure._host.peers.peer_info cimport peer_info_release
 from tenure._host.python_machine cimport apply_batch_free
-from tenure._host.snapshotter cimport snapshotter_start, snapshotter_stop
+from tenure._host.snapshots.snapshotter cimport snapshotter_start, snapshotter_stop
 from tenure._host.submissions cimport Submission, submission_free
 from tenure._host.waiter cimport waiter_answer
-from tenure._host.writer cimport writer_start, writer_stop
 from tenure._net.transport cimport transport_close
 from tenure._storage.directory cimport directory_close
 from tenure._storage.wal cimport wal_close
@@ -139,8 +139,8 @@ cdef void host_free(Host* host) noexcept nogil:
         forwarder_free(host.replicas.data[i].forwarder)
         evaluator_free(host.replicas.data[i].evaluator)
         member_release(host.replicas.data[i].member)
-    neighbours_release(&host.neighbours)
-    acquaintance_release(&host.acquaintances)
+    links_release(&host.neighbours)
+    peer_info_release(&host.acquaintances)
     host.replicas.release()
     if host.shared != NULL:
         while queue_pop_batch(&host.shared.events, &event, 1):

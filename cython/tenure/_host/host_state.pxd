@@ -7,14 +7,14 @@ from tenure._core.posix cimport pthread_t
 from tenure._core.queue cimport Queue
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport LoopWakeup, Wakeup
-from tenure._host.acquaintance cimport Acquaintances
 from tenure._host.front_end cimport MOST_FRONT_ENDS, FrontCalls
-from tenure._host.identity cimport Identity
+from tenure._host.log_writer cimport Writer
 from tenure._host.member cimport Member
-from tenure._host.neighbours cimport Neighbours
+from tenure._host.peers.identity cimport Identity
+from tenure._host.peers.links cimport PeerLinks
+from tenure._host.peers.peer_info cimport PeerInfos
 from tenure._host.replica cimport Replica
-from tenure._host.snapshotter cimport Snapshotter
-from tenure._host.writer cimport Writer
+from tenure._host.snapshots.snapshotter cimport Snapshotter
 from tenure._net.transport cimport Transport
 from tenure._storage.directory cimport Directory
 from tenure._storage.wal cimport Wal
@@ -64,8 +64,8 @@ cdef struct Host:
     Vec[Replica] replicas       # by group: number g is at place g
     size_t turn                 # whose turn in a pass is the first
     int64_t look_ns             # CLOCK_MONOTONIC: when all have a turn, whatever happened
-    Neighbours neighbours
-    Acquaintances acquaintances
+    PeerLinks neighbours
+    PeerInfos acquaintances
     Identity identity
     uint32_t agreed             # kinds of changes that the state machines were told of
 

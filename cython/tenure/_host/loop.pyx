@@ -23,8 +23,6 @@ from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._core.queue cimport queue_drained, queue_size
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain
-from tenure._host.acquaintance cimport acquaintance_agreed, acquaintance_tick, greeting_is_due
-from tenure._host.alignment cimport alignment_tick
 from tenure._host.divergence cimport divergence_tick
 from tenure._host.evaluator cimport (
     evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
@@ -34,19 +32,21 @@ from tenure._host.forwarder cimport (
 )
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.identity cimport identity_done, identity_step
+from tenure._host.log_writer cimport WriteJob, writer_take_done
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_process,
-    member_rest_ticks, member_standing_changed, member_tick, member_watch_lease, member_written,
+    member_rest_ticks, member_status_changed, member_tick, member_watch_lease, member_written,
 )
-from tenure._host.neighbours cimport neighbours_due_ns, neighbours_follow, neighbours_tick
+from tenure._host.peers.group_sync cimport group_sync_tick
+from tenure._host.peers.identity cimport identity_done, identity_step
+from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
+from tenure._host.peers.peer_info cimport peer_info_agreed, peer_info_tick, greeting_is_due
 from tenure._host.replica cimport Replica
-from tenure._host.snapshots cimport snapshots_done, snapshots_step, snapshots_tick
-from tenure._host.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
+from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
+from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
+from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
 from tenure._host.submissions cimport take_submissions
 from tenure._host.timekeeper cimport timekeeper_tick
-from tenure._host.transfer cimport transfer_done, transfer_tick
-from tenure._host.writer cimport WriteJob, writer_take_done
 from tenure._net.transport cimport transport_due_ns, transport_flush, transport_hang_up, transport_on_event, transport_tick
 from tenure._raft.lease_rule cimport is_sole_voter
 from tenure._raft.raft cimport raft_beat_along, raft_beats, raft_has_ready, raft_step_down
@@ -143,9 +143,9 @@ cdef bint process(Host* host) noexcept nogil:
     identity_step(&host.identity, now_ns, monotonic_ns)
     if greeting_is_due(&host.acquaintances, own_member(host)):
         host.neighbours.tell_at_ns = 0
-        neighbours_tick(
+        links_tick(
             &host.neighbours, &host.acquaintances, own_member(host), host.transport, monotonic_ns)
-    if neighbours_follow(&host.neighbours, &host.replicas, host.transport, monotonic_ns):
+    if links_follow(&host.neighbours, &host.replicas, host.transport, monotonic_ns):
         member_members_changed(own_member(host))
     transport_flush(host.transport)
     return more
@@ -172,7 +172,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         snapshots_tick(m, monotonic_ns)
         divergence_tick(m, monotonic_ns)
         if m.group != 0:
-            alignment_tick(m, own_member(host), now_ns, monotonic_ns)
+            group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
     if r.evaluator != NULL:
         evaluator_tick(r.evaluator, now_ns, monotonic_ns)
     forwarder_tick(r.forwarder, monotonic_ns)
@@ -183,7 +183,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
 
 cdef void agree(Host* host, int64_t monotonic_ns) noexcept nogil:
     """Tells the state machines which kinds of changes every member understands."""
-    cdef uint32_t agreed = acquaintance_agreed(
+    cdef uint32_t agreed = peer_info_agreed(
         &host.acquaintances, own_member(host), host.config.trial_ns, monotonic_ns)
     cdef Member* m
     cdef size_t i
@@ -214,10 +214,10 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
         r = replica_of(host, <uint32_t>(pinned_by - 1))
         if r != NULL and r.member.snapshots.pinned == 0:
             r.member.snapshots.pinned = r.member.raft.log.applied
-    neighbours_tick(&host.neighbours, &host.acquaintances, own_member(host), host.transport, monotonic_ns)
+    links_tick(&host.neighbours, &host.acquaintances, own_member(host), host.transport, monotonic_ns)
     agree(host, monotonic_ns)
-    if acquaintance_tick(&host.acquaintances, own_member(host), monotonic_ns):
-        member_standing_changed(own_member(host))
+    if peer_info_tick(&host.acquaintances, own_member(host), monotonic_ns):
+        member_status_changed(own_member(host))
     transport_tick(host.transport, monotonic_ns)
     for i in range(host.fronts_count):
         host.fronts[i].tick(host.fronts[i].self, monotonic_ns)
@@ -239,7 +239,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
         if r.evaluator != NULL:
             due_ns = min(due_ns, evaluator_due_ns(r.evaluator))
         due_ns = min(due_ns, forwarder_due_ns(r.forwarder))
-    due_ns = min(due_ns, neighbours_due_ns(&host.neighbours))
+    due_ns = min(due_ns, links_due_ns(&host.neighbours))
     for i in range(host.fronts_count):
         due_ns = min(due_ns, host.fronts[i].due_ns(host.fronts[i].self))
     if due_ns <= next_tick_ns:

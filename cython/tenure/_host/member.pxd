@@ -11,22 +11,22 @@ from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport Wakeup
 from tenure._host.disk_lag cimport DiskLag
+from tenure._host.log_writer cimport WriteJob, Writer
 from tenure._host.member_state cimport (
     BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, EVENT_FAILED, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_ROLE, EVENT_SLOW_DISK,
-    EVENT_STALLED, EVENT_STANDING, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
+    EVENT_STALLED, EVENT_MEMBERSHIP_STATUS, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_RAISED, OUTCOME_REFUSED,
     OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, Mark, Member,
     MemberGauges, MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
     SnapshotPeer, StateHash, Transfer, gauges_free, gauges_new,
 )
-from tenure._host.roster cimport Roster
-from tenure._host.snapshotter cimport Snapshotter
+from tenure._host.peers.roster cimport Roster
+from tenure._host.snapshots.snapshotter cimport Snapshotter
 from tenure._host.waiter cimport Caller
-from tenure._host.writer cimport WriteJob, Writer
 from tenure._net.transport cimport Transport
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Entry, Message, Snapshot
-from tenure._storage.snapshot cimport SnapshotBytes
+from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 # Proposes the change of membership that `payload` is (conf_change.pxd). Its caller is answered once it is applied here: with
@@ -35,7 +35,7 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
 # The configuration applied here as bytes (see `encode_members`), the roster behind it; null without memory.
 cdef Blob* member_members(const Member* m) noexcept nogil
 cdef void member_members_changed(Member* m) noexcept nogil
-cdef void member_standing_changed(Member* m) noexcept nogil
+cdef void member_status_changed(Member* m) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
 # Counts a lease that ended since the last look; before the messages that may bring a new one.

@@ -21,17 +21,16 @@ from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
 from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_release, lease_valid
 from tenure._core.queue cimport PUSHED, queue_push
-from tenure._core.state_machine cimport PREFETCH_FAR, PREFETCH_NEAR
 from tenure._core.wakeup cimport wakeup_notify
 from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
-from tenure._host.marks cimport VERDICT_SKIP, marks_note, verdict_on
+from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_room, writer_push
+from tenure._host.peers.roster cimport roster_encode, roster_learn
 from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
-from tenure._host.roster cimport roster_encode, roster_learn
-from tenure._host.transfer cimport transfer_adopt, transfer_release, transfer_rest
-from tenure._host.verdicts cimport verdicts_step
+from tenure._host.skip_entries cimport DECISION_SKIP, skip_entries_note, skip_decision
+from tenure._host.skipped_commands cimport skipping_step
+from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, transfer_rest
 from tenure._host.waiter cimport Caller, caller_answer
-from tenure._host.writer cimport WriteJob, write_job_free, writer_has_room, writer_push
 from tenure._net.transport cimport transport_send
 from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.lease_rule cimport lease_close_dependents
@@ -253,8 +252,8 @@ cdef void member_members_changed(Member* m) noexcept nogil:
     emit(m, EVENT_MEMBERS, 0)
 
 
-cdef void member_standing_changed(Member* m) noexcept nogil:
-    emit(m, EVENT_STANDING, 0)
+cdef void member_status_changed(Member* m) noexcept nogil:
+    emit(m, EVENT_MEMBERSHIP_STATUS, 0)
 
 
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil:
@@ -377,7 +376,7 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
     job.hard = ready.hard
     if m.python.present:        # a start must not take for applied what no leader's machine has taken
         job.hard.commit = min(job.hard.commit, max(m.python.passed, m.raft.log.applied))
-        if not marks_note(m, ready.entries.data, ready.entries.size):
+        if not skip_entries_note(m, ready.entries.data, ready.entries.size):
             free(job)
             return False
     job.entries = ready.entries
@@ -589,9 +588,6 @@ cdef void settle(Member* m, const Entry* entry, int32_t code, Blob* value) noexc
 cdef void finish_apply(Member* m, uint64_t last, int64_t now_ns) noexcept nogil:
     """Publish, then answer."""
     cdef size_t i
-    # before the lease can cover what was applied
-    if m.machine.lead != NULL and m.raft.role == LEADER and m.raft.own_term_index != 0 and last >= m.raft.own_term_index:
-        m.machine.lead(m.machine.self, m.raft.term)
     applied_publish(m.applied, last)
     raft_applied(m.raft, last, now_ns)
     divergence_note(m)
@@ -613,14 +609,6 @@ cdef void drop_applied(Member* m) noexcept nogil:
         m.apply_head = 0
 
 
-cdef inline void fetch(Member* m, size_t at, int stage) noexcept nogil:
-    cdef Entry* entry
-    if at < m.to_apply.size:
-        entry = &m.to_apply.data[at]
-        if entry.data != NULL and entry.kind == ENTRY_NORMAL:
-            m.machine.prefetch(m.machine.self, entry.data.bytes(), entry.data.size, stage)
-
-
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
     """A change of membership was committed. False when the member has failed over it.
 
@@ -640,9 +628,6 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
     cdef bint failed = False
     cdef int reason = ERR_MEMORY
     while m.apply_head < m.to_apply.size:
-        if m.machine.prefetch != NULL:
-            fetch(m, m.apply_head + PREFETCH_FAR, 0)
-            fetch(m, m.apply_head + PREFETCH_NEAR, 1)
         entry = &m.to_apply.data[m.apply_head]
         m.apply_head += 1
         value = NULL
@@ -683,7 +668,7 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
 
 
 cdef int32_t outcome_of(const Member* m, const Entry* entry, const Applied* result) noexcept nogil:
-    if entry.kind == ENTRY_NORMAL and m.python.marks.size and verdict_on(m, entry.index) == VERDICT_SKIP:
+    if entry.kind == ENTRY_NORMAL and m.python.marks.size and skip_decision(m, entry.index) == DECISION_SKIP:
         return OUTCOME_SKIPPED
     return result.code
 
@@ -730,7 +715,7 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
     if m.python.first_term == 0 and m.raft.lead != 0:
         m.python.first_term = m.raft.term
     if m.python.raised or m.python.marks.size:
-        code = verdicts_step(m, now_ns, clock_monotonic_ns(), &more)
+        code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
     if code == OK:
         code = python_hand(m)
     if code != OK:

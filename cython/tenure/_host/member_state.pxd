@@ -11,14 +11,14 @@ from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport Wakeup
 from tenure._host.disk_lag cimport DiskLag
-from tenure._host.roster cimport Roster
-from tenure._host.snapshotter cimport Snapshotter
+from tenure._host.log_writer cimport Writer
+from tenure._host.peers.roster cimport Roster
+from tenure._host.snapshots.snapshotter cimport Snapshotter
 from tenure._host.waiter cimport Caller
-from tenure._host.writer cimport Writer
 from tenure._net.transport cimport Transport
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Entry, Message, Snapshot
-from tenure._storage.snapshot cimport SnapshotBytes
+from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum Outcome:
     # How a submission ends; values below 100 are a Code of `_raft.types`.
@@ -42,7 +42,7 @@ cdef enum EventKind:
     EVENT_FAILED = 3
     EVENT_MEMBERS = 5           # the configuration, or where somebody is, changed
     EVENT_STALLED = 4           # the disk stalled past its limit; leadership was given up
-    EVENT_STANDING = 6          # how this member stands with the others is another than before
+    EVENT_MEMBERSHIP_STATUS = 6          # how this member stands with the others is another than before
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over to `leader`
 
 cdef struct Event:
@@ -89,7 +89,7 @@ cdef struct PythonMachine:
     uint64_t restore_term
     uint64_t handed             # the last entry that its thread was given
     uint64_t behind             # nobody reads it before it has applied this again; 0 = it stands at `applied`
-    # See verdicts.pyx.
+    # See skipped_commands.pyx.
     Vec[Mark] marks
     uint64_t passed             # a leader has let the group go on up to here
     uint64_t first_term         # of the first leader that this process has known; 0 = none yet
@@ -205,7 +205,7 @@ cdef struct Transfer:
     uint64_t installing         # adopted, and not yet durable in the log; 0 = none
 
 cdef struct MemberSnapshots:
-    # See snapshots.pyx.  marked <= previous.index < latest.index <= applied
+    # See scheduling.pyx.  marked <= previous.index < latest.index <= applied
     Snapshotter* snapshotter
     uint64_t every              # entries between two snapshots; 0 = none are taken
     uint64_t applied_bytes      # commands applied since the last cut

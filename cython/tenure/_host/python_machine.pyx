@@ -7,7 +7,7 @@ last kind a new *generation* begins: what was handed out before it is void, as i
     handed = the last entry given out;  offset of the log <= handed
     behind = what the machine has to apply again before anybody may read it; 0 = it stands at `applied`
 
-While the machine is behind, this member has no lease and answers no read. It is, when it goes back (verdicts.pyx says why) and
+While the machine is behind, this member has no lease and answers no read. It is, when it goes back (skipped_commands.pyx) and
 when it takes another member's snapshot. A machine without snapshots cannot go back: after half a command it is given up.
 
 Entries are handed out of the log itself, which keeps them until a later snapshot holds them, and no entry before it is settled
@@ -23,8 +23,8 @@ from tenure._core.queue cimport PUSHED, queue_capacity, queue_push, queue_size
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport wakeup_notify
-from tenure._host.marks cimport VERDICT_PENDING, VERDICT_SKIP, marks_note, verdict_on
 from tenure._host.member_state cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, ApplyBatch, Member
+from tenure._host.skip_entries cimport DECISION_PENDING, DECISION_SKIP, skip_entries_note, skip_decision
 from tenure._raft.raft cimport raft_resume_lease, raft_suspend_lease
 from tenure._raft.types cimport (
     ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, OK, Entry, Snapshot, entries_push, entries_release, entry_bytes,
@@ -160,7 +160,7 @@ cdef bint has_room(const Member* m) noexcept nogil:
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil:
     m.python.handed = m.python.restore_index = applied
     m.python.passed = passed
-    return marks_note(m, m.raft.log.entries.data, m.raft.log.entries.size)
+    return skip_entries_note(m, m.raft.log.entries.data, m.raft.log.entries.size)
 
 
 cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
@@ -169,11 +169,11 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
     cdef Entry entry
     cdef int verdict
     while m.python.handed < last and batch.entries.size < BATCH_MOST_ENTRIES and bytes < BATCH_MOST_BYTES:
-        verdict = verdict_on(m, m.python.handed + 1)
-        if verdict == VERDICT_PENDING:
+        verdict = skip_decision(m, m.python.handed + 1)
+        if verdict == DECISION_PENDING:
             break
         entry = m.raft.log.entries.data[m.python.handed - m.raft.log.offset]
-        if verdict == VERDICT_SKIP and entry.kind == ENTRY_NORMAL:
+        if verdict == DECISION_SKIP and entry.kind == ENTRY_NORMAL:
             entry.data = NULL
         if not entries_push(&batch.entries, &entry):
             return False

@@ -1,6 +1,6 @@
 """What a host has of each of its groups. The loop's thread; the opener before it.
 
-Group 0 is the host's own: it says who belongs to all (see `alignment.pyx`), and clients of other protocols meet no other.
+Group 0 is the host's own: it says who belongs to all (see `group_sync.pyx`), and clients of other protocols meet no other.
 """
 
 from tenure._host.evaluator cimport Evaluator

@@ -23,11 +23,11 @@ cdef enum SubmissionKind:
     SUBMIT_FAIL = 7             # argument: code; a state machine in Python, or its thread, cannot go on
     SUBMIT_ADD_DEPENDENT = 11   # lease: a word that is withdrawn with this member's own; answered once that is so
     SUBMIT_DROP_DEPENDENT = 12
-    SUBMIT_STANDING = 15        # answered with `acquaintance_report`
+    SUBMIT_MEMBERSHIP_STATUS = 15        # answered with `peer_info_report`
     SUBMIT_ASSIGN = 16          # payload: an Assignment; argument: the peer that it is for
     SUBMIT_MEET = 17            # payload: an address; argument: the member that may be there: ask it who it is
     SUBMIT_DELIVER = 13         # as SUBMIT_PROPOSE, wherever the leader is; answered once it is applied here
-    SUBMIT_PEERS = 21           # answered with `neighbours_peers`
+    SUBMIT_PEERS = 21           # answered with `links_peers`
     SUBMIT_CREDENTIALS = 20     # members_tls, clients_tls
     SUBMIT_RAISED = 31          # argument: index; the state machine in Python raised there; 0: at one of several commands
     SUBMIT_DUMPED = 32          # argument: index; `dump` is the state there; null: there was none to be had

@@ -14,7 +14,6 @@ from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_release
 from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
-from tenure._host.acquaintance cimport DATA_IDENTITY, acquaintance_report
 from tenure._host.divergence cimport divergence_add
 from tenure._host.evaluator cimport evaluator_propose
 from tenure._host.forwarder cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE, forwarder_submit
@@ -23,11 +22,12 @@ from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_applied, member_change,
     member_fail, member_members, member_propose, member_read,
 )
-from tenure._host.neighbours cimport neighbours_meet, neighbours_peers
+from tenure._host.peers.links cimport links_meet, links_peers
+from tenure._host.peers.peer_info cimport DATA_IDENTITY, peer_info_report
 from tenure._host.python_machine cimport pieces_free
 from tenure._host.replica cimport Replica
-from tenure._host.snapshots cimport snapshots_dumped, snapshots_request
-from tenure._host.verdicts cimport verdicts_raised
+from tenure._host.skipped_commands cimport skipping_raised
+from tenure._host.snapshots.scheduling cimport snapshots_dumped, snapshots_request
 from tenure._host.waiter cimport Caller, caller_take, waiter_answer
 from tenure._net.tls cimport tls_context_release
 from tenure._net.transport cimport transport_send_data, transport_set_tls
@@ -97,19 +97,19 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
     elif s.kind == SUBMIT_MEMBERS:
         waiter_answer(s.waiter, OUTCOME_OK, m.raft.configuration_index, m.raft.term, m.raft.lead, member_members(m))
         s.waiter = NULL
-    elif s.kind == SUBMIT_STANDING:
-        waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, acquaintance_report(&host.acquaintances))
+    elif s.kind == SUBMIT_MEMBERSHIP_STATUS:
+        waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peer_info_report(&host.acquaintances))
         s.waiter = NULL
     elif s.kind == SUBMIT_ASSIGN:
         transport_send_data(
             host.transport, s.argument, DATA_IDENTITY, s.payload.bytes(), s.payload.size, NULL, 0)
         answer(s, m, OUTCOME_OK)
     elif s.kind == SUBMIT_MEET:
-        neighbours_meet(
+        links_meet(
             &host.neighbours, host.transport, s.argument, s.payload.bytes(), s.payload.size, clock_monotonic_ns())
         answer(s, m, OUTCOME_OK)
     elif s.kind == SUBMIT_PEERS:
-        peers = neighbours_peers(&host.neighbours, &host.replicas, host.transport, clock_monotonic_ns())
+        peers = links_peers(&host.neighbours, &host.replicas, host.transport, clock_monotonic_ns())
         waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peers)
         s.waiter = NULL
     elif s.kind == SUBMIT_SNAPSHOT:
@@ -132,7 +132,7 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
         member_applied(m, s.argument, s.results, s.results_count, now_ns)
         s.results_count = 0
     elif s.kind == SUBMIT_RAISED:
-        verdicts_raised(m, s.argument, now_ns)
+        skipping_raised(m, s.argument, now_ns)
     elif s.kind == SUBMIT_DUMPED:
         # another member's snapshot may have come between
         if s.argument == m.raft.log.applied:

@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport calloc
 
 from tenure._core.clock cimport clock_now_ns, clock_wall_ms
-from tenure._host.snapshotter cimport JOB_NOTE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._host.snapshots.snapshotter cimport JOB_NOTE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
 from tenure._raft.group_time cimport raft_knows_time, raft_restore_time, raft_tell_wall
 from tenure._storage.time_note cimport time_note_read
 

@@ -1,6 +1,6 @@
 """Peers over TCP: see `transport.pxd` for what it is, who may call it and what it owns.
 
-Here frames come and go; `connections.pyx` has the sockets, `admission.pyx` finds out who is at their other end.
+Here frames come and go; `connections.pyx` has the sockets, `peer_authentication.pyx` finds out who is at their other end.
 
 A message's clock reading is taken once after every recv() and belongs to the messages which that recv() completed: not
 earlier (a promise must start after the last byte was read: lease rule 2, H08), and not once per pass of the loop, which
@@ -16,11 +16,6 @@ from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close,
     errno,
 )
-from tenure._net.admission cimport (
-    finish_connecting, insecure_close, on_hello, on_introduction, on_refused, on_welcome, refuse_first_build,
-    refuse_in_the_clear, secure,
-    secure_stranger,
-)
 from tenure._net.buffer cimport (
     Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
 )
@@ -35,6 +30,11 @@ from tenure._net.frame cimport (
 from tenure._net.handshake cimport FIRST_MESSAGE_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN
 from tenure._net.message_codec cimport (
     CODEC_MALFORMED, CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode,
+)
+from tenure._net.peer_authentication cimport (
+    finish_connecting, insecure_close, on_hello, on_introduction, on_refused, on_welcome, refuse_first_build,
+    refuse_in_the_clear, secure,
+    secure_stranger,
 )
 from tenure._net.resolver cimport resolver_descriptor, resolver_stop
 from tenure._net.route cimport Destination, Route, route_set

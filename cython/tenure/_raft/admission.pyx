@@ -19,9 +19,9 @@ from libc.stdint cimport int64_t, uint64_t
 from tenure._raft.election cimport become_follower, vote_is_forbidden
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, GUARD_LOST_DISK, GUARD_NONCE, GUARD_WORD, guard_on
 from tenure._raft.log cimport log_last_index
+from tenure._raft.membership_status cimport ends_before, founders_digest, is_founding, raft_is_blank, word_note
 from tenure._raft.outbox cimport outbox
 from tenure._raft.progress cimport progress_of
-from tenure._raft.standing cimport ends_before, founders_digest, is_founding, raft_is_blank, word_note
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport (
     ERR_OTHER_GROUP,

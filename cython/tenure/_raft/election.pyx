@@ -11,19 +11,19 @@ from tenure._core.blob cimport Blob, blob_release
 from tenure._raft.guards cimport GUARD_ONE_CHANGE, GUARD_WITHDRAW_FIRST, guard_on
 from tenure._raft.lease_rule cimport fail, lease_open, lease_withdraw
 from tenure._raft.log cimport log_last_index, log_last_term, log_matches, log_term, log_up_to_date
-from tenure._raft.outbox cimport outbox
-from tenure._raft.progress cimport become_replicate, progress_of, progress_reset
-from tenure._raft.promise cimport promise_remaining
-from tenure._raft.quorum cimport quorum_joint_vote, quorum_vote
-from tenure._raft.reads cimport reads_fail
-from tenure._raft.replication cimport append_entries, broadcast_append, is_voter
-from tenure._raft.standing cimport (
+from tenure._raft.membership_status cimport (
     founders_digest,
     founding_encode,
     is_first_founder,
     is_founding,
     raft_is_behind,
 )
+from tenure._raft.outbox cimport outbox
+from tenure._raft.progress cimport become_replicate, progress_of, progress_reset
+from tenure._raft.promise cimport promise_remaining
+from tenure._raft.quorum cimport quorum_joint_vote, quorum_vote
+from tenure._raft.reads cimport reads_fail
+from tenure._raft.replication cimport append_entries, broadcast_append, is_voter
 from tenure._raft.state cimport Progress, Raft, Vote
 from tenure._raft.types cimport (
     CANDIDATE,

@@ -8,7 +8,7 @@ from tenure._raft.types cimport ConfChange, Entry
 # The contracts are those of `raft_propose_conf_change` and `raft_apply_conf_change`; the caller checked role and clock.
 cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int32_t* refused) noexcept nogil
 cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil
-# A blank member (standing.pxd) is another one from now on, who knows no configuration yet and waits to be fed. ERR_BAD_TARGET:
+# A blank member (membership_status.pxd) takes a new id, forgets its configuration and waits for the log. ERR_BAD_TARGET:
 # it is not blank, and stays who it is.
 cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil
 cdef void membership_on_start(Raft* r) noexcept nogil

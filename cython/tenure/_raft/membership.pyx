@@ -26,6 +26,7 @@ from tenure._raft.election cimport become_follower, step_down
 from tenure._raft.guards cimport GUARD_FORGET, GUARD_LOST_DISK, GUARD_ONE_CHANGE, guard_on
 from tenure._raft.lease_rule cimport fail, lease_before_switch, lease_update
 from tenure._raft.log cimport log_last_index
+from tenure._raft.membership_status cimport founding_decode, raft_is_blank
 from tenure._raft.outbox cimport send_heartbeat
 from tenure._raft.progress cimport progress_follow, progress_of
 from tenure._raft.reads cimport reads_confirmed_round, reads_new_round, reads_on_switch
@@ -39,7 +40,6 @@ from tenure._raft.replication cimport (
     quorum_stored,
     tell_commit,
 )
-from tenure._raft.standing cimport founding_decode, raft_is_blank
 from tenure._raft.state cimport REMOVAL_HAND_OVER, REMOVAL_STEP_DOWN, Departed, Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
     ENTRY_CONF_CHANGE,

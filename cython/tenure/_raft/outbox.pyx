@@ -9,8 +9,8 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._raft.guards cimport GUARD_NOBODY_AHEAD, guard_on
 from tenure._raft.group_time cimport raft_time_ns, wall_to_tell
+from tenure._raft.guards cimport GUARD_NOBODY_AHEAD, guard_on
 from tenure._raft.lease_rule cimport fail
 from tenure._raft.log cimport log_term
 from tenure._raft.progress cimport progress_of

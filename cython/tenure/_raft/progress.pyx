@@ -11,8 +11,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._raft.changer cimport Changed, ids_contain, is_tracked
-from tenure._raft.types cimport Configuration
 from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Inflight, Progress, Raft
+from tenure._raft.types cimport Configuration
 
 
 cdef Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:

@@ -47,6 +47,7 @@ from tenure._raft.membership cimport (
     membership_on_start,
     propose_change,
 )
+from tenure._raft.membership_status cimport is_founding
 from tenure._raft.outbox cimport broadcast_heartbeat, outbox
 from tenure._raft.progress cimport become_probe, progress_of, progress_release
 from tenure._raft.promise cimport promise_forgotten, promise_on_clock, promise_on_start
@@ -66,7 +67,6 @@ from tenure._raft.replication cimport (
     on_snapshot,
     tell_commit,
 )
-from tenure._raft.standing cimport is_founding
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REPLICATE, SNAPSHOT, Progress, Raft, RaftConfig, SelfMessage, Write, tells_applied_only,
 )

@@ -25,6 +25,15 @@ from tenure._raft.log cimport (
     log_term,
     log_truncate,
 )
+from tenure._raft.membership_status cimport (
+    ends_before,
+    founders_digest,
+    founding_decode,
+    founding_is_unapplied,
+    word_fulfilled,
+    word_note,
+    word_remember,
+)
 from tenure._raft.outbox cimport commit_to_tell, outbox, outbox_reply
 from tenure._raft.progress cimport (
     become_probe,
@@ -44,15 +53,6 @@ from tenure._raft.progress cimport (
 from tenure._raft.promise cimport promise_make
 from tenure._raft.quorum cimport quorum_selection
 from tenure._raft.reads cimport own_term_committed, reads_on_ack, reads_on_own_term_commit
-from tenure._raft.standing cimport (
-    ends_before,
-    founders_digest,
-    founding_decode,
-    founding_is_unapplied,
-    word_fulfilled,
-    word_note,
-    word_remember,
-)
 from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
     ENTRY_HOST,

@@ -3,7 +3,7 @@
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
 from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, say_error
-from tenure._store.waits cimport Waiter, waits_add, waits_named
+from tenure._store.blocked_requests cimport Waiter, blocked_add, blocked_named
 
 
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
@@ -34,7 +34,7 @@ cdef bint take_patience(Call* c, Key argument, int64_t* timeout_ms) noexcept nog
 cdef inline const Waiter* before(const Call* c) noexcept nogil:
     if c.store == NULL or c.ticket == 0:
         return NULL
-    return waits_named(&c.store.head.waits, c.ticket)
+    return blocked_named(&c.store.head.blocked, c.ticket)
 
 
 cdef bint wait_for(
@@ -44,14 +44,14 @@ cdef bint wait_for(
     if c.store == NULL:
         c.undecided = True
         return True
-    if c.ticket == 0 or (waited != NULL and c.store.head.waits.over):
+    if c.ticket == 0 or (waited != NULL and c.store.head.blocked.over):
         return False
     if waited != NULL:
         until_ms = waited.until_ms
     elif timeout_ms and timeout_ms < INT64_MAX - c.now_ms - 1:
         until_ms = c.now_ms + timeout_ms + 1        # the millisecond that has begun is not whole
-    c.waits = waits_add(&c.store.head.waits, c.ticket, until_ms, even_gone, c.database, keys, count, note)
-    c.full = not c.waits
+    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, even_gone, c.database, keys, count, note)
+    c.full = not c.blocked
     return True
 
 

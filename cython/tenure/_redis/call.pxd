@@ -36,8 +36,8 @@ cdef enum CommandFlags:
     FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state: the front end's, without a function here
     FLAG_DANGEROUS = 1 << 12    # to people who type it: a category of the ACL
     FLAG_MAY_READ = 1 << 13     # may turn out to only read: tried as a read first, as if it were FLAG_READ
-    FLAG_BESIDE = 1 << 14       # goes on while a unit is paused, and changes nothing (Redis: allow-busy)
-    FLAG_ONCE = 1 << 15         # what it asks for is counted once by itself, however often it is made
+    FLAG_WHILE_PAUSED = 1 << 14       # goes on while a unit is paused, and changes nothing (Redis: allow-busy)
+    FLAG_DEDUPLICATED = 1 << 15         # what it asks for is counted once by itself, however often it is made
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM
@@ -74,17 +74,17 @@ cdef struct Call:
     bint full                   # the store has no room, or not for so large a value: what the call has changed must be undone
     bint lost                   # no memory for the reply
     uint64_t ticket             # of a unit that may wait; 0: it may not
-    bint waits                  # it does, and nothing was replied
+    bint blocked                # it does, and nothing was replied
     uint32_t found              # keys that were looked up and are there
     uint32_t absent             # ... and are not
     bint undone                 # ... it was ended, and the reply says why: what it has changed must be undone
-    # A unit that takes long may pause, when its caller says that it can go on with it later: `resume_unit`. The caller
+    # A unit that takes long may pause, when its caller says that it can go on with it later: `resume_atomic_write`. The caller
     # keeps the call and its reply until then, and evaluates nothing else in this store.
     bint pausable
     void (*resume)(Call* call, bint give_up) noexcept nogil         # not null: it is paused
     void* paused                # ... and what `resume` needs
     Savepoint* before           # ... and where the store goes back to if it is given up
-    Call* beside                # of a command with FLAG_BESIDE: the unit that is paused; null: none is
+    Call* beside                # of a command with FLAG_WHILE_PAUSED: the unit that is paused; null: none is
     Key for_user                # of a script: who may do no more in it than outside (users.pxd); none: somebody who may all
 
 

@@ -16,7 +16,7 @@ cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char
 cdef bint execute_read(Call* call, const char* base, const Root* root, int64_t now_ms) noexcept nogil
 # Any command, as a unit of its own. Whatever it could not finish is undone, and the reply says why.
 # Where `call.pausable` is set it may return with `call.resume` set: it is not over, and nothing was replied.
-cdef void execute_unit(Call* call, Store* store, int64_t now_ms) noexcept nogil
+cdef void execute_atomic_write(Call* call, Store* store, int64_t now_ms) noexcept nogil
 # Goes on with a unit that paused, for about a millisecond; it may pause again. `give_up`: it ends now, nothing of it stays,
 # and the reply says that it was killed.
-cdef void resume_unit(Call* call, bint give_up) noexcept nogil
+cdef void resume_atomic_write(Call* call, bint give_up) noexcept nogil

@@ -9,7 +9,7 @@ from tenure._net.resp cimport reply_error
 from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, say_no_room
 from tenure._redis.keyspace_events cimport tell_changes
 from tenure._redis.table cimport arity_fits, command_of
-from tenure._store.store cimport store_undo, store_unit
+from tenure._store.store cimport store_undo, store_atomic_write
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -86,7 +86,7 @@ cdef bint execute_read(Call* c, const char* base, const Root* root, int64_t now_
     return not c.undecided
 
 
-cdef void end_unit(Call* c, size_t before, const Savepoint* savepoint) noexcept nogil:
+cdef void end_atomic_write(Call* c, size_t before, const Savepoint* savepoint) noexcept nogil:
     """`savepoint`: null when one change that finds no room leaves nothing behind."""
     if c.store.head.changed.size and not c.undone:
         tell_changes(c)
@@ -104,7 +104,7 @@ cdef bint keep_savepoint(Call* c, const Savepoint* savepoint) noexcept nogil:
     return c.before != NULL
 
 
-cdef void execute_unit(Call* c, Store* store, int64_t now_ms) noexcept nogil:
+cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept nogil:
     cdef size_t before = c.reply.size
     cdef Savepoint savepoint
     cdef bint many = (c.command.flags & FLAG_MANY) != 0
@@ -113,7 +113,7 @@ cdef void execute_unit(Call* c, Store* store, int64_t now_ms) noexcept nogil:
     c.root = &store.versions.head
     c.undecided = c.full = c.lost = c.undone = False
     c.resume = NULL
-    store_unit(store, now_ms, &savepoint if many else NULL)
+    store_atomic_write(store, now_ms, &savepoint if many else NULL)
     store.head.too_large = 0
     c.now_ms = store.head.now_ms
     if c.command.flags & FLAG_GROWS and store.space.in_use > store.max_bytes:
@@ -124,13 +124,13 @@ cdef void execute_unit(Call* c, Store* store, int64_t now_ms) noexcept nogil:
         if keep_savepoint(c, &savepoint):
             return
         c.resume(c, True)
-    end_unit(c, before, &savepoint if many else NULL)
+    end_atomic_write(c, before, &savepoint if many else NULL)
 
 
-cdef void resume_unit(Call* c, bint give_up) noexcept nogil:
+cdef void resume_atomic_write(Call* c, bint give_up) noexcept nogil:
     cdef size_t before = c.reply.size
     c.resume(c, give_up)
     if c.resume == NULL:
-        end_unit(c, before, c.before)
+        end_atomic_write(c, before, c.before)
         free(c.before)
         c.before = NULL

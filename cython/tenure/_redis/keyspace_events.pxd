@@ -1,4 +1,4 @@
-"""Which events Redis's names are told of what a command has changed; see `_store/notices.pxd`."""
+"""Which events Redis's names are told of what a command has changed; see `_store/keyspace_events.pxd`."""
 
 from tenure._redis.call cimport Call
 

@@ -11,11 +11,11 @@ from tenure._redis.call cimport (
 from tenure._redis.table cimport declare
 from tenure._store.codec cimport Reader, take_bytes, take_number
 from tenure._store.effects cimport end_of, key_find
-from tenure._store.node cimport Item, Key
-from tenure._store.notices cimport (
-    NOTICE_GENERIC, NOTICE_HASH, NOTICE_LIST, NOTICE_SET, NOTICE_SORTED_SET, NOTICE_STREAM, NOTICE_STRING, notices_read,
-    notices_set, put_notice,
+from tenure._store.keyspace_events cimport (
+    NOTIFY_GENERIC, NOTIFY_HASH, NOTIFY_LIST, NOTIFY_SET, NOTIFY_SORTED_SET, NOTIFY_STREAM, NOTIFY_STRING, event_flags_read,
+    event_flags_set, put_event,
 )
+from tenure._store.node cimport Item, Key
 
 cdef enum:
     OTHER_NAMES = 34
@@ -46,26 +46,26 @@ cdef const char* event_of(const Command* command, bint first) noexcept nogil:
 
 cdef uint32_t notice_of(const Command* command) noexcept nogil:
     if command.group == GROUP_GENERIC:
-        return NOTICE_GENERIC
+        return NOTIFY_GENERIC
     if command.group == GROUP_LIST:
-        return NOTICE_LIST
+        return NOTIFY_LIST
     if command.group == GROUP_SET:
-        return NOTICE_SET
+        return NOTIFY_SET
     if command.group == GROUP_HASH:
-        return NOTICE_HASH
+        return NOTIFY_HASH
     if command.group == GROUP_SORTED_SET or command.group == GROUP_GEO:
-        return NOTICE_SORTED_SET
-    return NOTICE_STREAM if command.group == GROUP_STREAM else NOTICE_STRING
+        return NOTIFY_SORTED_SET
+    return NOTIFY_STREAM if command.group == GROUP_STREAM else NOTIFY_STRING
 
 
 cdef bint tell_change(Call* c, uint32_t database, Key key, bint first) noexcept nogil:
     cdef const Item* item = key_find(c.store.versions.base, &c.store.versions.head, database, key)
     cdef const char* event = event_of(c.command, first)
-    cdef bint told = put_notice(&c.store.head, notice_of(c.command), event, database, key)
+    cdef bint told = put_event(&c.store.head, notice_of(c.command), event, database, key)
     if item == NULL and strcmp(event, b"del") != 0 and strcmp(event, b"rename_from") != 0 and strcmp(event, b"move_from") != 0:
-        return told and put_notice(&c.store.head, NOTICE_GENERIC, b"del", database, key)
+        return told and put_event(&c.store.head, NOTIFY_GENERIC, b"del", database, key)
     if item != NULL and end_of(item) and strcmp(event, b"set") == 0:
-        return told and put_notice(&c.store.head, NOTICE_GENERIC, b"expire", database, key)
+        return told and put_event(&c.store.head, NOTIFY_GENERIC, b"expire", database, key)
     return told
 
 
@@ -91,14 +91,14 @@ cdef void tell_changes(Call* c) noexcept nogil:
     noted.clear()
 
 
-cdef void set_notices(Call* c) noexcept nogil:
-    cdef uint32_t notices
-    if not notices_read(c.arguments[1], &notices):
+cdef void set_event_flags(Call* c) noexcept nogil:
+    cdef uint32_t event_flags
+    if not event_flags_read(c.arguments[1], &event_flags):
         say_error(c, b"ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
                      b"character. Use 'Ag$lshzxeKEtmdn'.")
-    elif changed(c, notices_set(&c.store.head, c.arguments[1])):
+    elif changed(c, event_flags_set(&c.store.head, c.arguments[1])):
         say_ok(c)
 
 
-declare(b"tenure.notices", set_notices, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"What CONFIG SET notify-keyspace-events does.")

@@ -6,12 +6,12 @@ from libc.string cimport memcmp, memcpy, memset, strlen
 
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_WAITS,
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
 )
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_raw
-from tenure._redis.call cimport FLAG_BESIDE, Call, Command, say_array, say_error, say_nil_array
-from tenure._redis.execute cimport check_request, execute_unit, resume_unit
+from tenure._redis.call cimport FLAG_WHILE_PAUSED, Call, Command, say_array, say_error, say_nil_array
+from tenure._redis.execute cimport check_request, execute_atomic_write, resume_atomic_write
 from tenure._redis.scripting.script_runs cimport busy_with
 from tenure._redis.users.users cimport (
     ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_of, tell_refusal, user_may, user_read, user_release, users_in,
@@ -19,7 +19,7 @@ from tenure._redis.users.users cimport (
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key, Root
-from tenure._store.store cimport Store, store_key, store_undo, store_unit
+from tenure._store.store cimport Store, store_key, store_undo, store_atomic_write
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -214,7 +214,7 @@ cdef bint keep_running(Store* store, const Running* running) noexcept nogil:
     """For `resume_request`. False without memory: its command was given up."""
     cdef Running* kept = <Running*>malloc(sizeof(Running))
     if kept == NULL:
-        resume_unit(<Call*>&running.c, True)
+        resume_atomic_write(<Call*>&running.c, True)
         return False
     kept[0] = running[0]
     if running.arguments.all == running.arguments.few:
@@ -226,14 +226,14 @@ cdef bint keep_running(Store* store, const Running* running) noexcept nogil:
 
 cdef int end_command(Running* running) noexcept nogil:
     cdef Call* c = &running.c
-    if c.waits:
+    if c.blocked:
         c.reply.clear()
     elif c.lost:
         c.reply.clear()
         say_error(c, b"ERR the command was executed, but there is no memory for its reply")
     arguments_release(&running.arguments)
-    if c.waits:
-        return EVALUATION_WAITS
+    if c.blocked:
+        return EVALUATION_BLOCKED
     return EVALUATION_DONE if c.reply.size else EVALUATION_MALFORMED
 
 
@@ -255,7 +255,7 @@ cdef int evaluate_command(
         c.protocol = protocol
         c.ticket = ticket
         c.pausable = True
-        execute_unit(c, store, now_ms)
+        execute_atomic_write(c, store, now_ms)
         if c.resume != NULL and keep_running(store, &running):
             return EVALUATION_PAUSED
     return end_command(&running)
@@ -290,7 +290,7 @@ cdef int execute_part(Running* t) noexcept nogil:
         return code
     take_words(c, c.store.versions.base, &c.store.versions.head, &t.arguments)
     if c.command != NULL and c.command.run != NULL:
-        execute_unit(c, c.store, c.now_ms)
+        execute_atomic_write(c, c.store, c.now_ms)
         if c.resume != NULL and (c.store.paused == t or keep_running(c.store, t)):
             return EVALUATION_PAUSED
         c.lost = c.lost or lost
@@ -339,7 +339,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
     cdef bint same = True
     cdef int code
     memset(c, 0, sizeof(Call))
-    store_unit(store, now_ms, &t.before)
+    store_atomic_write(store, now_ms, &t.before)
     t.is_transaction = True
     t.unit_at = store.unit_at
     c.store = store
@@ -376,7 +376,7 @@ cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept 
     cdef bint lost = c.lost
     cdef int code = EVALUATION_DONE
     c.reply = answer
-    resume_unit(c, give_up)
+    resume_atomic_write(c, give_up)
     if c.resume != NULL:
         return EVALUATION_PAUSED
     if running.is_transaction:
@@ -393,7 +393,7 @@ cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept 
     return that_travels(store, code, answer)
 
 
-cdef bint run_beside(const Call* paused, Reader* r, int32_t protocol, Vec[char]* answer) noexcept nogil:
+cdef bint run_while_paused(const Call* paused, Reader* r, int32_t protocol, Vec[char]* answer) noexcept nogil:
     """A command for which it does not matter that a unit is paused."""
     cdef Arguments arguments
     cdef Call c
@@ -402,7 +402,7 @@ cdef bint run_beside(const Call* paused, Reader* r, int32_t protocol, Vec[char]*
     if take_command(r, &arguments, &c.database) != EVALUATION_DONE:
         return False
     c.reply = answer
-    if take_words(&c, paused.base, paused.root, &arguments) != NULL and c.command.flags & FLAG_BESIDE:
+    if take_words(&c, paused.base, paused.root, &arguments) != NULL and c.command.flags & FLAG_WHILE_PAUSED:
         may = True
         c.base = paused.base
         c.root = paused.root
@@ -415,7 +415,7 @@ cdef bint run_beside(const Call* paused, Reader* r, int32_t protocol, Vec[char]*
     return may and not c.lost
 
 
-cdef bint answer_beside(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
+cdef bint answer_while_paused(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
     cdef const Running* running = <Running*>store.paused
     cdef const char* busy
     cdef Reader r
@@ -424,7 +424,7 @@ cdef bint answer_beside(Store* store, const char* request, uint32_t size, Vec[ch
     r.at = request + 2
     r.end = request + size
     r.bad = False
-    if not request[1] & (IS_WATCH | IS_TRANSACTION) and run_beside(&running.c, &r, request[1], answer):
+    if not request[1] & (IS_WATCH | IS_TRANSACTION) and run_while_paused(&running.c, &r, request[1], answer):
         return True
     answer.clear()
     busy = busy_with(&running.c)
@@ -442,7 +442,7 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
     cdef uint64_t version
     cdef bint room
     cdef Key key
-    store_unit(store, now_ms, NULL)
+    store_atomic_write(store, now_ms, NULL)
     for _ in range(count):
         key = take_bytes(r)
         if r.bad or database >= OWN_DATABASE:
@@ -475,5 +475,5 @@ cdef Language language
 memset(&language, 0, sizeof(language))
 language.evaluate = evaluate_request
 language.resume = resume_request
-language.beside = answer_beside
+language.beside = answer_while_paused
 add_language(LANGUAGE_REDIS, &language)

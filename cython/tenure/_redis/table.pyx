@@ -6,8 +6,9 @@ from libc.string cimport memset, strchr, strcmp, strlen, strncmp
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_BESIDE, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS,
-    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WRITE, say_array, say_simple,
+    FLAG_ADMIN, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS,
+    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, FLAG_WRITE, say_array,
+    say_simple,
 )
 
 cdef enum:
@@ -18,7 +19,7 @@ FLAG_NAMES = {
     FLAG_FAST: "fast",
     FLAG_NO_SCRIPT: "noscript", FLAG_NO_MULTI: "no_multi", FLAG_ADMIN: "admin", FLAG_PUBSUB: "pubsub",
     FLAG_MOVABLE_KEYS: "movablekeys", FLAG_SESSION: "session", FLAG_DANGEROUS: "dangerous",
-    FLAG_MAY_READ: "may_read", FLAG_BESIDE: "allow_busy",
+    FLAG_MAY_READ: "may_read", FLAG_WHILE_PAUSED: "allow_busy",
 }
 GROUP_NAMES = (
     "generic", "string", "bitmap", "hash", "list", "set", "sorted-set", "stream", "hyperloglog", "geo", "pubsub",

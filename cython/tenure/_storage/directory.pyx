@@ -209,7 +209,7 @@ cdef Directory* directory_open(
     return NULL
 
 
-cdef Directory* directory_look(const char* path, StorageError* error) noexcept nogil:
+cdef Directory* directory_inspect(const char* path, StorageError* error) noexcept nogil:
     cdef Directory* directory
     cdef char lock[PATH_BYTES]
     cdef IdentityFile identity

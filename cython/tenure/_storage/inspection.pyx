@@ -11,7 +11,7 @@ from libc.stdlib cimport calloc
 from libc.string cimport memcpy
 
 from tenure._core.vec cimport Vec
-from tenure._storage.directory cimport Directory, directory_close, directory_look
+from tenure._storage.directory cimport Directory, directory_close, directory_inspect
 from tenure._storage.error cimport (
     STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, StorageError, storage_error_set, storage_exception,
 )
@@ -20,11 +20,11 @@ from tenure._storage.format cimport (
     BATCH_CLOSES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
     RECORD_SNAPSHOT, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SnapshotPayload, padded,
 )
-from tenure._storage.recovery cimport Scan, recovery_list, recovery_run, scan_open, scan_read, scan_rest, scan_step
 from tenure._storage.segment cimport wal_fail
 from tenure._storage.wal cimport (
     Wal, recovered_group, wal_close, wal_recovered, wal_recovered_count, wal_torn_offset,
 )
+from tenure._storage.wal_recovery cimport Scan, recovery_list, recovery_run, scan_open, scan_read, scan_rest, scan_step
 
 import os
 
@@ -129,7 +129,7 @@ cdef class LogReader:
         self.path = os.fsdecode(name)
         self.scan.fd = -1
         with nogil:
-            self.directory = directory_look(c_path, &error)
+            self.directory = directory_inspect(c_path, &error)
         if self.directory == NULL:
             raise storage_exception(&error)
         self.renew()

@@ -46,10 +46,10 @@ from tenure._storage.format cimport (
 from tenure._storage.groups cimport (
     GroupLog, group_append, group_base, group_fits, group_snapshot, groups_find, groups_release,
 )
-from tenure._storage.recovery cimport recovery_list, recovery_run
 from tenure._storage.segment cimport (
     batch_seal, batch_write, segment_close, segment_path, segment_reserve, wal_fail, wal_fail_errno, zero_ahead,
 )
+from tenure._storage.wal_recovery cimport recovery_list, recovery_run
 from tenure._storage.wal_state cimport ClosedSegment, SegmentUse
 
 import os

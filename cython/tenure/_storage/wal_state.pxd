@@ -1,4 +1,4 @@
-"""The structs of the write-ahead log. Its functions are in `wal.pxd`, `recovery.pxd` and `segment.pxd`."""
+"""The structs of the write-ahead log. Its functions are in `wal.pxd`, `wal_recovery.pxd` and `segment.pxd`."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -24,7 +24,7 @@ cdef struct ClosedSegment:
     Vec[SegmentUse] uses
 
 cdef struct Wal:
-    # Private to wal.pyx, segment.pyx and recovery.pyx. Offsets of the current segment: synced <= tail <= capacity.
+    # Private to wal.pyx, segment.pyx and wal_recovery.pyx. Offsets of the current segment: synced <= tail <= capacity.
     Directory* directory
     uint64_t segment_bytes
     bint sync

@@ -2,8 +2,9 @@
 
 from tenure._store.codec cimport take_bytes, take_number
 from tenure._store.effects cimport (
-    ALL_DATABASES, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH, EFFECT_KINDS, EFFECT_LOSE,
-    EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, EFFECT_UNIT, MOST_VALUE,
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH,
+    EFFECT_KINDS, EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP,
+    EFFECT_TIME, MOST_VALUE,
 )
 from tenure._store.elements cimport TYPE_STREAM, TYPE_STRING, front_bytes
 from tenure._store.node cimport DATABASES
@@ -35,7 +36,7 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
         c.kind = EFFECT_ELEMENT         # database, key and type are those of the one before
         take_element(r, c)
         return
-    if c.kind == EFFECT_UNIT:
+    if c.kind == EFFECT_ATOMIC_WRITE:
         return
     if c.kind == EFFECT_TIME:
         c.number = take_number(r)

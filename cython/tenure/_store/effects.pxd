@@ -15,9 +15,9 @@ the caller has gone back (`versions_save`).
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
+from tenure._store.blocked_requests cimport BlockedRequests
 from tenure._store.node cimport Database, Item, Key, Root
 from tenure._store.versions cimport Versions
-from tenure._store.waits cimport Waits
 
 cdef enum:
     ENTRY_FORMAT = 1
@@ -30,7 +30,7 @@ cdef enum:
 
 cdef enum Effect:
     # The numbers stand in logs: none is ever given another meaning.
-    EFFECT_UNIT = 1
+    EFFECT_ATOMIC_WRITE = 1
     EFFECT_TIME = 2             # ms
     EFFECT_STRING = 3           # database, key, instant, value
     EFFECT_DROP = 4             # database, key
@@ -59,8 +59,8 @@ cdef struct Head:
     bint begun                  # the unit at hand has changed something
     int64_t now_ms              # ... at this instant of the group's time
     Vec[char] packed            # scratch
-    Waits waits                 # told of every key that is changed while evaluating
-    uint32_t notices            # ... and so is everybody who wants to hear of it (notices.pxd); 0: nobody does
+    BlockedRequests blocked     # told of every key that is changed while evaluating
+    uint32_t event_flags        # ... and so is everybody who wants to hear of it (keyspace_events.pxd); 0: nobody does
     Vec[char] changed           # by the command at hand: database and key of each, for that
     # A unit gives no value more bytes than this: an effect that would do it answers False. What the log says is always done.
     uint64_t most_value

@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcmp, memcpy, memset
 
+from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
 from tenure._store.changes cimport Change, take_change
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number
 from tenure._store.elements cimport (
@@ -19,7 +20,6 @@ from tenure._store.packed cimport (
 from tenure._store.space cimport space_place, space_take, swapped64
 from tenure._store.tree cimport tree_find, tree_put, tree_remove
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
-from tenure._store.waits cimport waits_clear, waits_touch, waits_touch_database
 
 
 cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
@@ -40,7 +40,7 @@ cdef inline bint room_for(Head* h, uint64_t bytes) noexcept nogil:
     return h.written == NULL or h.written.reserve(h.written.size + bytes + 8 * NUMBER_BYTES)
 
 
-cdef void begin_unit(Head* h) noexcept nogil:
+cdef void begin_atomic_write(Head* h) noexcept nogil:
     """While evaluating, with the first change of a unit; while applying, where the entry says so."""
     h.begun = True
     h.element_end = 0
@@ -49,7 +49,7 @@ cdef void begin_unit(Head* h) noexcept nogil:
         return
     if h.written.size == 0:
         put_number(h.written, ENTRY_FORMAT)
-    put_number(h.written, EFFECT_UNIT)
+    put_number(h.written, EFFECT_ATOMIC_WRITE)
     if <uint64_t>h.now_ms > h.versions.head.time_ms:
         put_number(h.written, EFFECT_TIME)
         put_number(h.written, <uint64_t>h.now_ms)
@@ -73,14 +73,14 @@ cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
     if not versions_ready(h.versions, bytes + 4096, steps) or not room_for(h, bytes):
         return False
     if not h.begun:
-        begin_unit(h)
+        begin_atomic_write(h)
     return True
 
 
 cdef inline void note_change(Head* h, uint32_t database, Key key) noexcept nogil:
-    if h.waits.waiters.size:
-        waits_touch(&h.waits, database, key)
-    if h.notices and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 2 * NUMBER_BYTES):
+    if h.blocked.waiters.size:
+        blocked_touch(&h.blocked, database, key)
+    if h.event_flags and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 2 * NUMBER_BYTES):
         put_number(&h.changed, database)        # without memory nobody hears of it
         put_bytes(&h.changed, key)
 
@@ -119,7 +119,7 @@ cdef inline Item* find(Head* h, uint32_t database, Key key) noexcept nogil:
 cdef void head_release(Head* h) noexcept nogil:
     h.packed.release()
     h.changed.release()
-    waits_clear(&h.waits)
+    blocked_clear(&h.blocked)
 
 
 cdef uint64_t digest_of_value(const char* base, const Item* item) noexcept nogil:
@@ -545,8 +545,8 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
         put_number(h.written, EFFECT_SWAP)
         put_number(h.written, one)
         put_number(h.written, other)
-        waits_touch_database(&h.waits, one)
-        waits_touch_database(&h.waits, other)
+        blocked_touch_database(&h.blocked, one)
+        blocked_touch_database(&h.blocked, other)
     kept = h.versions.head.databases[one]
     h.versions.head.databases[one] = h.versions.head.databases[other]
     h.versions.head.databases[other] = kept
@@ -587,8 +587,8 @@ cdef bint fits_what_is_there(Head* h, const Change* c) noexcept nogil:
 
 
 cdef bint make_change(Head* h, const Change* c) noexcept nogil:
-    if c.kind == EFFECT_UNIT:
-        begin_unit(h)
+    if c.kind == EFFECT_ATOMIC_WRITE:
+        begin_atomic_write(h)
         return True
     if c.kind == EFFECT_TIME:
         h.versions.head.time_ms = max(h.versions.head.time_ms, c.number)
@@ -624,8 +624,8 @@ cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil:
     r.at = bytes + 1
     r.end = bytes + size
     r.bad = size < 2 or bytes[0] & ~ENTRY_TELLS != ENTRY_FORMAT
-    c.kind = EFFECT_UNIT
-    if not r.bad and bytes[1] != EFFECT_UNIT:
+    c.kind = EFFECT_ATOMIC_WRITE
+    if not r.bad and bytes[1] != EFFECT_ATOMIC_WRITE:
         return False
     while not r.bad and r.at < r.end:
         take_change(&r, &c)
@@ -640,7 +640,7 @@ cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcep
     r.at = bytes + 1
     r.end = bytes + size
     r.bad = False
-    c.kind = EFFECT_UNIT
+    c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end:
         take_change(&r, &c)
         if not fits_what_is_there(h, &c):
@@ -658,7 +658,7 @@ cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t*
     r.at = entry + max(at[0], <uint64_t>1)
     r.end = entry + size
     r.bad = False
-    c.kind = EFFECT_UNIT
+    c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end and not r.bad:
         take_change(&r, &c)
         if c.kind == EFFECT_MESSAGE and not r.bad:

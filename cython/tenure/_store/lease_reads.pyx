@@ -17,12 +17,12 @@ from libc.stdint cimport UINT32_MAX, int32_t, uint32_t
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize
 
 from tenure._core.closable_fence cimport ClosableFence, covers
-from tenure._store.look cimport look, look_life
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport Key, Root
+from tenure._store.reading cimport read_string, read_ttl
 from tenure._store.versions cimport versions_unpin
 
-from tenure._store.look import UNDECIDED
+from tenure._store.reading import UNDECIDED
 
 
 cdef bint reads_key(object key, Key* name) except -1:
@@ -73,7 +73,7 @@ cdef class LeaseReads:
             return UNDECIDED
         root = self.machine.pin(&slot, 0)
         try:
-            return look(self.machine.store, root, 0, name, False)
+            return read_string(self.machine.store, root, 0, name, False)
         finally:
             versions_unpin(self.machine.store.versions, slot)
 
@@ -104,7 +104,7 @@ cdef class LeaseReads:
         try:
             for key in wanted:
                 reads_key(key, &name)
-                value = look(self.machine.store, root, 0, name, False)
+                value = read_string(self.machine.store, root, 0, name, False)
                 if value is UNDECIDED:
                     return UNDECIDED
                 found.append(value)
@@ -121,6 +121,6 @@ cdef class LeaseReads:
             return UNDECIDED
         root = self.machine.pin(&slot, 0)
         try:
-            return look_life(self.machine.store, root, 0, name, False)
+            return read_ttl(self.machine.store, root, 0, name, False)
         finally:
             versions_unpin(self.machine.store.versions, slot)

@@ -3,16 +3,16 @@
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_WAITS
+from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
+from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_withdraw
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_key, put_string, set_end
 from tenure._store.elements cimport value_bytes
-from tenure._store.look cimport key_of
 from tenure._store.machine cimport LANGUAGE_LOCK, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.store cimport Store, store_key, store_unit
-from tenure._store.waits cimport WITHDRAWN, Waiter, waits_add, waits_named, waits_withdraw
+from tenure._store.reading cimport key_of
+from tenure._store.store cimport Store, store_key, store_atomic_write
 
 cdef enum:
     MOST_NAME = 1024
@@ -35,19 +35,19 @@ cdef inline Key note_of(const uint64_t* holder) noexcept nogil:
 
 cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t patience_ms) noexcept nogil:
     """An EvaluationCode; EVALUATION_DONE: it has waited long enough."""
-    cdef const Waiter* waited = waits_named(&s.head.waits, ticket)
+    cdef const Waiter* waited = blocked_named(&s.head.blocked, ticket)
     cdef int64_t until_ms = s.head.now_ms + <int64_t>patience_ms if patience_ms < LONGEST_MS else INT64_MAX
-    if patience_ms == 0 or (waited != NULL and s.head.waits.over):
+    if patience_ms == 0 or (waited != NULL and s.head.blocked.over):
         return EVALUATION_DONE
     if waited != NULL:
         until_ms = waited.until_ms
-    if waits_add(&s.head.waits, ticket, until_ms, True, OWN_DATABASE, &key, 1, note_of(&holder)):
-        return EVALUATION_WAITS
+    if blocked_add(&s.head.blocked, ticket, until_ms, True, OWN_DATABASE, &key, 1, note_of(&holder)):
+        return EVALUATION_BLOCKED
     return EVALUATION_NO_MEMORY
 
 
 cdef bint was_withdrawn(Store* s, uint64_t ticket) noexcept nogil:
-    cdef const Waiter* waited = waits_named(&s.head.waits, ticket)
+    cdef const Waiter* waited = blocked_named(&s.head.blocked, ticket)
     return waited != NULL and waited.until_ms == WITHDRAWN
 
 
@@ -64,7 +64,7 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, uint64_t* tok
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef char name[MOST_NAME + 4]
-    cdef uint64_t kind, holder, life_ms, patience_ms, token = 0
+    cdef uint64_t kind, holder, ttl_ms, patience_ms, token = 0
     cdef int64_t end_ms
     cdef const Item* item
     cdef Held held
@@ -78,9 +78,9 @@ cdef int evaluate_lock(
     kind = take_number(&r)
     key = take_bytes(&r)
     holder = take_number(&r)
-    life_ms = take_number(&r)
+    ttl_ms = take_number(&r)
     patience_ms = take_number(&r)
-    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MOST_NAME or life_ms > LONGEST_MS:
+    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MOST_NAME or ttl_ms > LONGEST_MS:
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
         return EVALUATION_NO_MEMORY
@@ -88,14 +88,14 @@ cdef int evaluate_lock(
     memcpy(name + 4, key.bytes, key.size)
     key.bytes = name
     key.size += 4
-    store_unit(s, wall_ms, NULL)
-    end_ms = s.head.now_ms + <int64_t>life_ms
+    store_atomic_write(s, wall_ms, NULL)
+    end_ms = s.head.now_ms + <int64_t>ttl_ms
     item = store_key(s, OWN_DATABASE, key, &room)
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
     if kind == LOCK_GIVE_BACK:
-        waits_withdraw(&s.head.waits, OWN_DATABASE, key, note_of(&holder))      # it may have asked on another connection
+        blocked_withdraw(&s.head.blocked, OWN_DATABASE, key, note_of(&holder))      # it may have asked on another connection
     if kind == LOCK_TAKE and was_withdrawn(s, ticket):
         pass
     elif item == NULL and kind == LOCK_TAKE:
@@ -124,7 +124,7 @@ GIVE_BACK = LOCK_GIVE_BACK
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 
-def encode(int kind, bytes name not None, uint64_t holder, uint64_t life_ms=0, uint64_t patience_ms=0) -> bytes:
+def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t patience_ms=0) -> bytes:
     """A request. ValueError: the name is too long."""
     cdef char head[MOST_NAME + 6 * NUMBER_BYTES]
     cdef Vec[char] out
@@ -138,7 +138,7 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t life_ms=0, u
     put_number(&out, <uint64_t>kind)
     put_bytes(&out, key)
     put_number(&out, holder)
-    put_number(&out, life_ms)
+    put_number(&out, ttl_ms)
     put_number(&out, patience_ms)
     return out.data[:out.size]
 

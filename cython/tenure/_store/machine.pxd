@@ -7,7 +7,7 @@ requests, and still applies what other builds made of them.
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.earlier cimport EarlierMachine
+from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport Journal
 from tenure._store.node cimport Root
 from tenure._store.store cimport Store
@@ -16,7 +16,7 @@ cdef enum LanguageName:
     # The first byte of a request.
     LANGUAGE_REDIS = 1
     LANGUAGE_TRANSACTION = 2
-    LANGUAGE_ONCE = 3
+    LANGUAGE_DEDUPLICATED = 3
     LANGUAGE_LOCK = 4
     LANGUAGES = 5
 
@@ -37,7 +37,7 @@ cdef int add_language(LanguageName name, const Language* language) except -1
 cdef int evaluate_in(
     Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
 cdef int resume_in(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
-cdef bint beside_in(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
+cdef bint while_paused_in(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
 
 cdef class KeyValueMachine(EarlierMachine):

@@ -16,28 +16,29 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, Evaluation
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
+from tenure._store.blocked_requests cimport (
+    BY_ID, BlockedRequests, WaitedKey, Waiter, blocked_drop, blocked_forget, blocked_name, blocked_name_late, blocked_pass,
+    blocked_signalled,
+)
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end,
     load_feed, load_free, load_new,
 )
-from tenure._store.earlier cimport EarlierMachine
 from tenure._store.effects cimport EFFECT_KINDS, MOST_VALUE, effects_check, end_of, key_find, state_digest
-from tenure._store.journal cimport Journal, journal_add, journal_new, journal_release, journal_restart, journal_retain
 from tenure._store.elements cimport TYPE_STRING
-from tenure._store.look cimport key_of, look, look_life, string_of
+from tenure._store.first_release cimport EarlierMachine
+from tenure._store.journal cimport Journal, journal_add, journal_new, journal_release, journal_restart, journal_retain
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.reading cimport key_of, read_string, read_ttl, string_of
 from tenure._store.store cimport (
     APPLIED, Listener, store_apply, store_digest, store_entry, store_follow, store_lead, store_listen, store_listen_no_more,
-    store_logged, store_new, store_refused, store_release, store_retain, store_unit,
+    store_logged, store_new, store_refused, store_release, store_retain, store_atomic_write,
     store_expire, store_follow_date, store_set_clock, store_time_ms, date_of,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
-from tenure._store.waits cimport (
-    BY_ID, WaitedKey, Waiter, Waits, waits_drop, waits_forget, waits_name, waits_name_late, waits_pass, waits_signalled,
-)
 
-from tenure._store.look import UNDECIDED
+from tenure._store.reading import UNDECIDED
 from tenure.errors import ForkedProcess, InvalidArgument
 
 cdef enum:
@@ -208,13 +209,13 @@ cdef int machine_resume(void* self, Vec[char]* answer, bint give_up) noexcept no
     return resume_in(<Store*>self, answer, give_up)
 
 
-cdef bint beside_in(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
+cdef bint while_paused_in(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
     cdef uint8_t name = <uint8_t>request[0] if size else 0
     return name < LANGUAGES and languages[name].beside != NULL and languages[name].beside(s, request, size, answer)
 
 
-cdef bint machine_beside(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
-    return beside_in(<Store*>self, request, size, answer)
+cdef bint machine_while_paused(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
+    return while_paused_in(<Store*>self, request, size, answer)
 
 
 cdef bint finds_something(const Store* s, const WaitedKey* one) noexcept nogil:
@@ -226,29 +227,29 @@ cdef bint finds_something(const Store* s, const WaitedKey* one) noexcept nogil:
 
 cdef uint64_t machine_woken(void* self, int64_t now_ms) noexcept nogil:
     cdef Store* s = <Store*>self
-    cdef Waits* waits = &s.head.waits
+    cdef BlockedRequests* blocked = &s.head.blocked
     cdef const WaitedKey* one
     cdef uint64_t ticket = 0
     while ticket == 0:
-        one = waits_signalled(waits)
+        one = blocked_signalled(blocked)
         if one == NULL:
-            return waits_name_late(waits, now_ms)
+            return blocked_name_late(blocked, now_ms)
         if finds_something(s, one):
-            ticket = waits_name(waits, one)
-        elif waits.even_gone == 0 and one.waiter.id == 0:
-            waits_drop(waits)
+            ticket = blocked_name(blocked, one)
+        elif blocked.even_gone == 0 and one.waiter.id == 0:
+            blocked_drop(blocked)
         else:
-            waits_pass(waits, one)
+            blocked_pass(blocked, one)
     return ticket
 
 
 cdef int64_t machine_patience_ms(const void* self) noexcept nogil:
-    cdef const Waits* waits = &(<const Store*>self).head.waits
-    return waits.earliest_ms if waits.waiters.size else INT64_MAX
+    cdef const BlockedRequests* blocked = &(<const Store*>self).head.blocked
+    return blocked.earliest_ms if blocked.waiters.size else INT64_MAX
 
 
 cdef void machine_forget(void* self, uint64_t ticket) noexcept nogil:
-    waits_forget(&(<Store*>self).head.waits, ticket)
+    blocked_forget(&(<Store*>self).head.blocked, ticket)
 
 
 cdef Blob* machine_entry(void* self, bint* failed) noexcept nogil:
@@ -294,7 +295,7 @@ cdef bint drop_ended(Store* s, bint* room) noexcept nogil:
 
 cdef bint machine_collect(void* self, int64_t now_ms) noexcept nogil:
     cdef bint room = True
-    store_unit(<Store*>self, now_ms, NULL)
+    store_atomic_write(<Store*>self, now_ms, NULL)
     return drop_ended(<Store*>self, &room) and room     # without room: later
 
 
@@ -325,7 +326,7 @@ evaluation.lead = machine_lead
 evaluation.follow = machine_follow
 evaluation.evaluate = machine_evaluate
 evaluation.resume = machine_resume
-evaluation.beside = machine_beside
+evaluation.beside = machine_while_paused
 evaluation.woken = machine_woken
 evaluation.patience_ms = machine_patience_ms
 evaluation.forget = machine_forget
@@ -428,7 +429,7 @@ cdef class KeyValueMachine(EarlierMachine):
         key_of(key, &name)
         root = self.pin(&slot, database)
         try:
-            return look(self.store, root, database, name, settled)
+            return read_string(self.store, root, database, name, settled)
         finally:
             versions_unpin(self.store.versions, slot)
 
@@ -444,7 +445,7 @@ cdef class KeyValueMachine(EarlierMachine):
         try:
             for key in keys:
                 key_of(<bytes?>key, &name)
-                value = look(self.store, root, database, name, settled)
+                value = read_string(self.store, root, database, name, settled)
                 if value is UNDECIDED:
                     return UNDECIDED
                 found.append(value)
@@ -460,7 +461,7 @@ cdef class KeyValueMachine(EarlierMachine):
         key_of(key, &name)
         root = self.pin(&slot, database)
         try:
-            return look_life(self.store, root, database, name, settled)
+            return read_ttl(self.store, root, database, name, settled)
         finally:
             versions_unpin(self.store.versions, slot)
 
@@ -522,8 +523,8 @@ cdef class KeyValueMachine(EarlierMachine):
         return count
 
     def hold(self):
-        """The newest committed state, for as long as the object that is returned: a `tenure._store.snapshot.Snapshot`."""
-        from tenure._store.snapshot import Snapshot
+        """The newest committed state, for as long as the object that is returned: a `tenure._store.held_state.Snapshot`."""
+        from tenure._store.held_state import Snapshot
 
         return Snapshot(self)
 

@@ -27,8 +27,8 @@ cdef struct Listener:
     bint (*wants_keys)(void* self) noexcept nogil
     void (*touch)(void* self, Key key, bint all) noexcept nogil
 
-cdef struct Once:
-    # The request at hand, if it may be repeated; see once.pxd.
+cdef struct Deduplication:
+    # The request at hand, if it may be repeated; see deduplication.pxd.
     char name[12]               # the key of its session
     uint64_t number
     uint64_t below
@@ -46,7 +46,7 @@ cdef struct Store:
     size_t unit_at              # where the unit at hand begins in it
     uint8_t paused_language     # of the request that goes on (machine.pyx); 0 = none does
     void* paused                # ... and how far it has come: that language's
-    Once once
+    Deduplication dedup
     Vec[Listener] listeners
     uint32_t holders            # a host, and readers beside it
     int64_t ahead_ns            # of the group's time, before the lease clock: see `store_time_ms`
@@ -88,7 +88,7 @@ cdef void store_follow(Store* store) noexcept nogil
 # enough, the date is moved, by a unit of its own.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
 # Before each unit, with the group's time. What the unit changes is written down together; `store_undo` takes all of it back.
-cdef void store_unit(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
+cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
 cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 # Whether the unit at hand has changed anything.
 cdef bint store_changed(const Store* store) noexcept nogil

@@ -10,20 +10,20 @@ from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_new
 from tenure._core.clock cimport clock_now_ns, clock_wall_ms
+from tenure._store.blocked_requests cimport blocked_clear
 from tenure._store.changes cimport Change, take_change
 from tenure._store.codec cimport Reader
 from tenure._store.effects cimport (
-    EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME, EFFECT_UNIT,
+    EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME, EFFECT_ATOMIC_WRITE,
     EFFECTS_DONE, EFFECTS_FULL, MOST_VALUE, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date,
     next_message, state_digest,
 )
+from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
 from tenure._store.node cimport OWN_DATABASE, Root
-from tenure._store.notices cimport NOTICE_EXPIRED, notices_in, put_notice
 from tenure._store.space cimport space_at, space_free, space_new
 from tenure._store.versions cimport (
     versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal,
 )
-from tenure._store.waits cimport waits_clear
 
 cdef extern from *:
     """
@@ -97,7 +97,7 @@ cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept 
     elif s.differs_ms == 0 or now_ms < s.differs_ms:
         s.differs_ms = now_ms
     elif now_ms - s.differs_ms >= DATE_PATIENCE_MS:
-        store_unit(s, now_ms, NULL)
+        store_atomic_write(s, now_ms, NULL)
         if move_date(&s.head, s.versions.head.offset_ms + differs_ms):
             s.differs_ms = 0
 
@@ -127,7 +127,7 @@ cdef void tell_messages(Store* s, const char* entry, uint64_t size) noexcept nog
 
 
 cdef inline bint changes_key(uint32_t kind) noexcept nogil:
-    return kind != EFFECT_UNIT and kind != EFFECT_TIME and kind != EFFECT_MESSAGE and kind != EFFECT_DATE
+    return kind != EFFECT_ATOMIC_WRITE and kind != EFFECT_TIME and kind != EFFECT_MESSAGE and kind != EFFECT_DATE
 
 
 cdef void tell_keys(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
@@ -136,7 +136,7 @@ cdef void tell_keys(const Listener* listener, const char* entry, uint64_t size) 
     r.at = entry + 1
     r.end = entry + size
     r.bad = False
-    c.kind = EFFECT_UNIT
+    c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end and not r.bad:
         take_change(&r, &c)
         if c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
@@ -185,22 +185,22 @@ cdef void store_lead(Store* s, uint64_t term, uint64_t applied) noexcept nogil:
     s.head.now_ms = s.differs_ms = 0
     s.last_index = applied
     s.head.written = &s.entry
-    s.head.notices = notices_in(s.versions.base, &s.versions.head)
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
     s.entry.clear()
 
 
 cdef void store_follow(Store* s) noexcept nogil:
     s.term = 0
     s.head.written = NULL
-    s.head.notices = 0
+    s.head.event_flags = 0
     s.head.changed.clear()
     s.head.begun = False
     s.entry.clear()
-    waits_clear(&s.head.waits)
+    blocked_clear(&s.head.blocked)
     versions_forget(s.versions, 0)
 
 
-cdef void store_unit(Store* s, int64_t now_ms, Savepoint* into) noexcept nogil:
+cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept nogil:
     s.head.now_ms = max(max(now_ms, s.head.now_ms), <int64_t>s.versions.head.time_ms)
     s.head.begun = False
     s.unit_at = s.entry.size
@@ -235,7 +235,7 @@ cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcep
 
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
-    cdef bint room = put_notice(&s.head, NOTICE_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
+    cdef bint room = put_event(&s.head, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # it is told already
     return room
 

@@ -6,17 +6,17 @@ from libc.string cimport memset
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE
 from tenure._core.vec cimport Vec
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
-from tenure._store.elements cimport value_bytes
 from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
-from tenure._store.look cimport LIFE_ENDED, key_of, life_of
+from tenure._store.elements cimport value_bytes
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language, drop_ended
 from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
-from tenure._store.store cimport Store, store_changed, store_undo, store_unit
+from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
+from tenure._store.store cimport Store, store_changed, store_undo, store_atomic_write
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare, tree_count, tree_rank
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    LONGEST_LIFE_MS = 0x10000000000000
+    LONGEST_TTL_MS = 0x10000000000000
     TO_THE_END = 0
     GOES = 0
     MARGIN_BYTES = 1 << 20      # what changed nodes of the tree may take meanwhile
@@ -71,7 +71,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
             return unchanged
         if not changed[0]:
             item = key_find(base, root, database, key)
-            if item != NULL and life_of(root, item, NULL) == LIFE_ENDED:
+            if item != NULL and expiry_state_of(root, item, NULL) == EXPIRY_PASSED:
                 item = NULL
             changed[0] = (item != NULL) != (keys != 0) or (item != NULL and item.birth > version)
             unchanged += not changed[0]
@@ -115,7 +115,7 @@ cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept
     """False: the request is damaged."""
     cdef bint may_grow = s.space.in_use + MARGIN_BYTES + 2 * <uint64_t>(r.end - r.at) < s.max_bytes
     cdef bint frees = not may_grow and frees_room(s, r[0], database)
-    cdef uint64_t count = take_number(r), life_ms
+    cdef uint64_t count = take_number(r), ttl_ms
     cdef Key key, value
     for _ in range(count):
         key = take_bytes(r)
@@ -125,11 +125,11 @@ cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept
             room[0] = drop_key(&s.head, database, key)
         else:
             value = take_bytes(r)
-            life_ms = take_number(r)
-            if r.bad or life_ms > LONGEST_LIFE_MS:
+            ttl_ms = take_number(r)
+            if r.bad or ttl_ms > LONGEST_TTL_MS:
                 return False
             room[0] = (frees or s.space.in_use <= s.max_bytes) and put_string(
-                &s.head, database, key, s.head.now_ms + <int64_t>life_ms if life_ms else <int64_t>NEVER, value)
+                &s.head, database, key, s.head.now_ms + <int64_t>ttl_ms if ttl_ms else <int64_t>NEVER, value)
         if not room[0]:
             return True
     return not r.bad and r.at == r.end
@@ -155,7 +155,7 @@ cdef int evaluate_transaction(
     database = take_number(&r)
     if r.bad or database >= DATABASES:
         return EVALUATION_MALFORMED
-    store_unit(s, now_ms, &savepoint)
+    store_atomic_write(s, now_ms, &savepoint)
     s.head.too_large = 0
     changed = drop_ended(s, &room)
     unchanged = count_unchanged(s.versions.base, &s.versions.head, <uint32_t>database, &r, &changed)
@@ -239,9 +239,9 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
             write_bytes(&out, key)
             write_number(&out, written is not None)
             if written is not None:
-                value, life_ms = written
+                value, ttl_ms = written
                 write_bytes(&out, value)
-                write_number(&out, life_ms)
+                write_number(&out, ttl_ms)
         return out.data[:out.size]
     finally:
         out.release()

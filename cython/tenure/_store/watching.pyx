@@ -20,15 +20,15 @@ from tenure._store.changes cimport Change, take_change
 from tenure._store.codec cimport Reader
 from tenure._store.effects cimport (
     ALL_DATABASES, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP,
-    EFFECT_UNIT, key_find,
+    EFFECT_ATOMIC_WRITE, key_find,
 )
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.journal cimport (
     JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, Record, journal_read,
 )
-from tenure._store.look cimport key_of, string_of
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport DATABASES, Item, Key, Root
+from tenure._store.reading cimport key_of, string_of
 from tenure._store.tree cimport key_compare
 from tenure._store.versions cimport versions_unpin
 
@@ -132,14 +132,14 @@ cdef class Watcher:
         r.at = self.record.entry.data + 1
         r.end = self.record.entry.data + self.record.size
         r.bad = False
-        c.kind = EFFECT_UNIT
+        c.kind = EFFECT_ATOMIC_WRITE
         self.version = self.record.before
         self.number = 0
         while r.at < r.end:
             take_change(&r, &c)
             if r.bad:
                 raise SystemError("the journal of the store is damaged")
-            if c.kind == EFFECT_UNIT:
+            if c.kind == EFFECT_ATOMIC_WRITE:
                 self.version += 1
                 self.number = 0
                 continue

@@ -18,7 +18,7 @@ from tenure.config import Config
 from tenure.coordinator import Coordinator, commands
 from tenure.engine import NativeEngine, State
 from tenure.engine.credentials import new_secret
-from tenure.engine.room import resident_bytes
+from tenure.engine.memory_limit import resident_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable

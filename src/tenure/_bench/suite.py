@@ -14,14 +14,14 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench import etcd, load, redis, secrecy
+from tenure._bench import encryption, etcd, load, redis
 from tenure._bench.bare import BareCluster
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
 from tenure._bench.results import Finding, Goal, Shape, ratio_at_most
 from tenure._bench.rounds import measure_rounds
 from tenure._bench.timing import call_ns, summarize
-from tenure._core import clock, stress
+from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
@@ -114,8 +114,8 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
     candidates: dict[str, Callable[[], float]] = {
         "python": lambda: call_ns(fence.try_lease_read, count),
         "monotonic": lambda: call_ns(time.monotonic_ns, count),
-        "compiled": lambda: stress.fence_loop_ns(fence, count)[0] / count,
-        "clock": lambda: stress.clock_loop_ns(count)[0] / count,
+        "compiled": lambda: load.fence_loop_ns(fence, count)[0] / count,
+        "clock": lambda: load.clock_loop_ns(count)[0] / count,
     }
     samples: dict[str, list[float]] = {name: [] for name in candidates}
     for _ in range(effort.fence_rounds):
@@ -373,7 +373,7 @@ def run(
             report.findings.extend(measure_services(live, effort))
             tell("members that share a secret", 0.75)
             report.findings.extend(
-                secrecy.compare(
+                encryption.compare(
                     live,
                     Path(place) / "secure",
                     payload_bytes=PAYLOAD_BYTES,

@@ -1,2 +1,2 @@
-# Compiled code only; Python uses `tenure._net.endpoint`.
+# Compiled code only; Python uses `tenure._dev.endpoint`.
 CLOSE_REASON_NAMES: dict[int, str]

@@ -4,7 +4,7 @@ from typing import Literal
 from typing_extensions import disjoint_base
 
 from tenure._core.closable_fence import ClosableFence
-from tenure._store.look import Answer
+from tenure._store.reading import Answer
 
 @disjoint_base
 class LeaseReads:

@@ -1,8 +1,8 @@
 from typing import Literal, Self, final, overload
 
-from tenure._store.earlier import EarlierMachine
-from tenure._store.look import Answer
-from tenure._store.snapshot import Snapshot
+from tenure._store.first_release import EarlierMachine
+from tenure._store.held_state import Snapshot
+from tenure._store.reading import Answer
 
 @final
 class KeyValueMachine(EarlierMachine):

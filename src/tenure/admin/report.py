@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 from tenure import __version__
 from tenure._core.clock import now_ns
+from tenure.engine.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.protocol import State, healthy
-from tenure.engine.room import limit_bytes, resident_bytes
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:

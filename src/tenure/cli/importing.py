@@ -27,7 +27,7 @@ __all__ = ["import_"]
 EXIT_DIFFERENT = 1
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
 AT_ONCE = 500  # keys
-NO_LIFE = -1
+NO_TTL = -1
 FOR_EVER_MS = 0
 START_S = 600.0  # a large file takes long to load
 
@@ -121,7 +121,7 @@ class Import:
         ]
         pipe = self.target.pipeline(transaction=False)
         for key, payload, life in there:
-            pipe.restore(key, FOR_EVER_MS if life == NO_LIFE else max(life, 1), payload, replace=self.replace)
+            pipe.restore(key, FOR_EVER_MS if life == NO_TTL else max(life, 1), payload, replace=self.replace)
         arrived = []
         for (key, _, _), outcome in zip(there, pipe.execute(raise_on_error=False), strict=True):
             if isinstance(outcome, Exception):

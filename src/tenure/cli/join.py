@@ -28,8 +28,8 @@ from tenure.admin.invitation import NOT_SHARED, invitation_of
 from tenure.cli.settings import MemberAddresses, Settings, config_table, parse_config, parse_settings
 from tenure.engine import roster as rosters
 from tenure.engine.addresses import dialled, written
-from tenure.engine.former import is_fresh
-from tenure.engine.identity import cluster_uuid
+from tenure.engine.cluster_name import cluster_uuid
+from tenure.engine.conversion import is_fresh
 from tenure.errors import (
     AlreadyMember,
     InvalidArgument,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tenure.cli.remote import admin_options, ask, client_of, echo_json
+from tenure.cli.admin_options import admin_options, ask, client_of, echo_json
 
 if TYPE_CHECKING:
     from pathlib import Path

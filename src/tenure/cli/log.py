@@ -189,7 +189,7 @@ def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
 
 def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
     """Read every snapshot to its end, and see whether each log that begins behind one has it."""
-    from tenure._storage.snapshot import SnapshotFolder
+    from tenure._storage.snapshot_file import SnapshotFolder
     from tenure.errors import CorruptLog, ForeignCluster
 
     folder = SnapshotFolder(verdict.directory, cluster_id)

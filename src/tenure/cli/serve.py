@@ -171,8 +171,8 @@ def serve(
 
     With --join, the member joins a running cluster: --id, --peer and --directory are all it needs.
     """
+    from tenure.cli.admin_options import read_token
     from tenure.cli.join import joining_settings
-    from tenure.cli.remote import read_token
     from tenure.cli.settings import load, member_flag, parse_settings
 
     logging.basicConfig(
@@ -479,7 +479,7 @@ def certificate_of(config: Config) -> ServerCertificate | None:
 def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
     """The endpoint for DynamoDB clients."""
     from tenure.adapters import dynamodb
-    from tenure.coordinator.space import StoreSpace
+    from tenure.coordinator.adapter_store import StoreSpace
 
     assert settings.own.dynamodb is not None
     certificate = certificate_of(settings.config)

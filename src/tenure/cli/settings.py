@@ -41,8 +41,8 @@ from tenure.admin.address import split_address
 from tenure.admin.server import check_token
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine.addresses import written
+from tenure.engine.conversion import is_fresh
 from tenure.engine.credentials import read_private
-from tenure.engine.former import is_fresh
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.remote import ca_option, console_for_tables, trust
+from tenure.cli.admin_options import ca_option, console_for_tables, trust
 
 if TYPE_CHECKING:
     import ssl

@@ -32,7 +32,7 @@ def number(value: int) -> bytes:
 
 def life(ex: float | None, px: int | None) -> tuple[bytes, ...]:
     """The words that give a key a life that begins now; none for ever."""
-    return () if ex is None and px is None else (b"PX", number(life_ms(ex, px)))
+    return () if ex is None and px is None else (b"PX", number(ttl_ms(ex, px)))
 
 
 def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # noqa: A001 - as Redis calls it
@@ -80,7 +80,7 @@ def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt
     if (nx and (xx or gt or lt)) or (gt and lt):
         raise InvalidArgument("nx goes with none of xx, gt and lt, and gt not with lt", field="nx" if nx else "gt")
     conditions = [word for word, wanted in ((b"NX", nx), (b"XX", xx), (b"GT", gt), (b"LT", lt)) if wanted]
-    return encode((b"PEXPIRE", key_bytes(key), number(life_ms(ex, px)), *conditions))
+    return encode((b"PEXPIRE", key_bytes(key), number(ttl_ms(ex, px)), *conditions))
 
 
 def persist(key: Key) -> bytes:
@@ -192,7 +192,7 @@ def left_of(deadline: float | None) -> float | None:
     return None if deadline is None else deadline - now_s()
 
 
-def life_ms(ex: float | None, px: int | None) -> int:
+def ttl_ms(ex: float | None, px: int | None) -> int:
     """A life of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
     if (ex is None) == (px is None):
         raise InvalidArgument("a life is given in seconds, ex, or in milliseconds, px", field="ex")

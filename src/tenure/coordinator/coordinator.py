@@ -71,7 +71,7 @@ class Coordinator:
         self._close_engine = close_engine
         # an engine that passes nothing on need not know the word
         self.how: Mapping[str, Any] = {} if forward else {"forward": False}
-        self._repeats = forward and takes_once(engine)
+        self._repeats = forward and takes_deduplicated(engine)
         self._closed = False
         self._own: OwnLease | None = None
         self.fence: ClosableFence | None = None
@@ -214,7 +214,7 @@ class Coordinator:
         return f"<Coordinator over {self.engine!r}>"
 
 
-def takes_once(engine: Engine) -> bool:
+def takes_deduplicated(engine: Engine) -> bool:
     """Whether this engine can repeat a request that is carried out once: tenure's own can, and what wraps it may."""
     try:
         inspect.signature(engine.propose).bind(b"", once=True)

@@ -15,7 +15,7 @@ from tenure._store import transaction
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure._store.snapshot import Snapshot
+    from tenure._store.held_state import Snapshot
 
 __all__ = ["Draft", "Instant"]
 
@@ -94,9 +94,9 @@ class Draft(Instant):
                 yield key, written[0]
         self._ranges[place] = (first, end)
 
-    def put(self, key: bytes, value: bytes, life_ms: int = 0) -> None:
-        """Give `key` a value, for `life_ms` milliseconds from when it is carried out; 0: for ever."""
-        self._writes[key] = (value, life_ms)
+    def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
+        """Give `key` a value, for `ttl_ms` milliseconds from when it is carried out; 0: for ever."""
+        self._writes[key] = (value, ttl_ms)
 
     def delete(self, key: bytes) -> None:
         """Drop `key`; one that is not there is fine."""

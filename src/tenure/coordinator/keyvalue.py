@@ -15,7 +15,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._store.lease_reads import LeaseReads
-from tenure._store.look import UNDECIDED
+from tenure._store.reading import UNDECIDED
 from tenure.coordinator import commands
 from tenure.coordinator.backend import awaited
 from tenure.coordinator.commands import deadline_of, key_bytes, left_of, outcome, seconds, several, whole

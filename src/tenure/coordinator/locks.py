@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
 from tenure._store import locks
 from tenure.coordinator.clock import now_s
-from tenure.coordinator.commands import deadline_of, left_of, life_ms
+from tenure.coordinator.commands import deadline_of, left_of, ttl_ms
 from tenure.coordinator.forks import PerProcess, this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
@@ -56,7 +56,7 @@ class Claim:
         self._name = name
         if len(self._name) > MOST_NAME:
             raise InvalidArgument(f"name: a lock's has {MOST_NAME} bytes at most", field="name")
-        self._life_ms = life_ms(ttl, None)
+        self._ttl_ms = ttl_ms(ttl, None)
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN
         self._pause_s = self._certain_s / RENEWALS
@@ -84,7 +84,7 @@ class Claim:
 
     def ask(self, kind: int, patience_ms: int = 0) -> bytes:
         """A request for it."""
-        return locks.encode(kind, self._name, self._holder, self._life_ms, patience_ms)
+        return locks.encode(kind, self._name, self._holder, self._ttl_ms, patience_ms)
 
     def take(self, timeout: float | None) -> Steps:
         """Get it, within `timeout` seconds.

@@ -387,7 +387,7 @@ def told(reply: str) -> Exception:
 
 
 class RemoteState:
-    """What `tenure._store.snapshot.Snapshot` is to a process with a member; see there."""
+    """What `tenure._store.held_state.Snapshot` is to a process with a member; see there."""
 
     def __init__(self, remote: Remote, timeout_s: float | None) -> None:
         self._remote = remote

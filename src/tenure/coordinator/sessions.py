@@ -12,7 +12,7 @@ from collections import deque
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from tenure._store import once
+from tenure._store import deduplication
 from tenure.coordinator.clock import now_s
 from tenure.errors import OutcomeUnknown
 
@@ -52,7 +52,7 @@ class Session:
             oldest = next(iter(self._open))
         is_over = False
         try:
-            yield once.encode_for_client(self._id, number, oldest, request)
+            yield deduplication.encode_for_client(self._id, number, oldest, request)
             is_over = True
         except Exception as error:
             is_over = not isinstance(error, OutcomeUnknown)

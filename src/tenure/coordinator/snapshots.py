@@ -16,8 +16,8 @@ from tenure.errors import Closed, OutcomeUnknown, Timeout
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from tenure._store.held_state import Snapshot as State
     from tenure._store.machine import KeyValueMachine
-    from tenure._store.snapshot import Snapshot as State
     from tenure.coordinator.backend import Dispatcher
     from tenure.coordinator.commands import Key
     from tenure.coordinator.instant import Instant

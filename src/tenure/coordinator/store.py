@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator.coordinator import Coordinator
 from tenure.coordinator.keyvalue import KeyValue
-from tenure.engine.identity import UNNAMED
+from tenure.engine.cluster_name import UNNAMED
 from tenure.engine.native import NativeEngine
 from tenure.errors import AddressUnavailable, InvalidArgument
 

@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from tenure._store import transaction
 from tenure.coordinator.backend import awaited
-from tenure.coordinator.commands import deadline_of, key_bytes, left_of, life_ms, value_bytes
+from tenure.coordinator.commands import deadline_of, key_bytes, left_of, ttl_ms, value_bytes
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.instant import Draft, Instant
 from tenure.coordinator.snapshots import Snapshot, newest, newest_for_asyncio
@@ -62,7 +62,7 @@ class Transaction(Snapshot):
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
         """Give `key` a value, for a life of `ex` seconds or `px` milliseconds, else for ever."""
-        life = 0 if ex is None and px is None else life_ms(ex, px)
+        life = 0 if ex is None and px is None else ttl_ms(ex, px)
         self._open().put(key_bytes(key), value_bytes(value), life)
 
     def delete(self, key: Key) -> None:

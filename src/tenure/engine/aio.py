@@ -19,15 +19,15 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._host.completions import CompletionInbox
-from tenure._host.core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
+from tenure._host.python.completions import CompletionInbox
+from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
 from tenure.engine.outcome import OK, Call, given_up, is_transient, timed_out
 from tenure.engine.protocol import ProposalResult
 from tenure.engine.submissions import repetition
 from tenure.errors import Closed, Overloaded, Timeout
 
 if TYPE_CHECKING:
-    from tenure._host.completions import Claim
+    from tenure._host.python.completions import Claim
     from tenure.engine.outcome import Outcome
     from tenure.engine.submissions import Submissions
 

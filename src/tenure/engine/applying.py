@@ -11,7 +11,7 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from tenure._host.machine_edge import DUMP, ENTRIES, RESTORE
+from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure.engine.outcome import Code
 from tenure.engine.pumps import slice_end_ns
 from tenure.errors import Refused
@@ -20,7 +20,7 @@ from tenure.machine import Command, refusal_to_bytes
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from tenure._host.machine_edge import MachineEdge
+    from tenure._host.python.machine_edge import MachineEdge
     from tenure.engine.lifecycle import Lifecycle
     from tenure.machine import Answer, CheckedMachine
 

@@ -31,7 +31,7 @@ from tenure.engine.certificates import expiry_of
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:
-    from tenure._host.core import HostCore
+    from tenure._host.python.host_core import HostCore
     from tenure.config import Config
     from tenure.engine.lifecycle import Lifecycle
 

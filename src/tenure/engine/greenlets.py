@@ -19,14 +19,14 @@ import time
 import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
-from tenure._host.completions import CompletionInbox
+from tenure._host.python.completions import CompletionInbox
 from tenure.engine.outcome import Code
 from tenure.errors import InvalidArgument, Overloaded
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._host.group_core import GroupCore
+    from tenure._host.python.group_core import GroupCore
     from tenure.engine.outcome import Outcome
 
 __all__ = ["PatchedCore", "check_threads", "gevent_monkey", "new_thread", "suited"]

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, ParamSpec, Protocol, TypeVar
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import FencedRead
 from tenure._core.lease import Lease
-from tenure._host.core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
+from tenure._host.python.host_core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
 from tenure.engine.aio import AsyncEngine
 from tenure.engine.membership import membership_of
 from tenure.engine.outcome import OK, Call, Code, failure_name, is_transient
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tenure._core.state_machine import NativeMachine
-    from tenure._host.group_core import GroupCore
+    from tenure._host.python.group_core import GroupCore
     from tenure.config import Config
     from tenure.engine.lifecycle import Lifecycle
     from tenure.engine.outcome import Outcome

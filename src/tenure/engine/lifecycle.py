@@ -28,7 +28,7 @@ from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._host.core import HostCore
+    from tenure._host.python.host_core import HostCore
     from tenure.engine.greenlets import Thread
 
 __all__ = ["LAST_CALL_S", "Lifecycle"]

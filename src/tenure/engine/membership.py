@@ -13,9 +13,9 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tenure._host.core import BOOK_MEMBERS, CHANGE, HostCore
+from tenure._host.python.host_core import BOOK_MEMBERS, CHANGE, HostCore
 from tenure.engine import roster as rosters
-from tenure.engine.identity import called
+from tenure.engine.cluster_name import called
 from tenure.engine.outcome import OK, Call, Code, begun_anew
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership
 from tenure.engine.roster import Roster, RosterEntry

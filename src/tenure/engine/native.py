@@ -17,8 +17,8 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from tenure._core.state_machine import NativeMachine
-from tenure._host.core import CoreError, HostCore
-from tenure._host.machine_edge import MachineEdge
+from tenure._host.python.host_core import CoreError, HostCore
+from tenure._host.python.machine_edge import MachineEdge
 from tenure._redis.scripting.lua import scripts_lacking
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config, check_listen_address, refuse
@@ -26,21 +26,21 @@ from tenure.engine.addresses import dialled, listening, written
 from tenure.engine.applying import ApplyPump
 from tenure.engine.builds import note_build
 from tenure.engine.certificates import certificate_notices
+from tenure.engine.cluster_name import cluster_uuid
+from tenure.engine.conversion import convert_former
 from tenure.engine.credentials import Credentials
-from tenure.engine.earlier import EarlierCalls
-from tenure.engine.former import convert_former
+from tenure.engine.first_release import EarlierCalls
 from tenure.engine.greenlets import check_threads, suited
 from tenure.engine.group import GroupEngine, without_owning
-from tenure.engine.identity import cluster_uuid
 from tenure.engine.lifecycle import Lifecycle
 from tenure.engine.membership import ASK_NS, GroupMembership, open_roster
+from tenure.engine.membership_status import COMMANDS, MembershipStatus
 from tenure.engine.newcomers import meet
 from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, opening_error
 from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
-from tenure.engine.pumps import EVENT_FAILED, EVENT_MEMBERS, EVENT_STANDING, ROLES, EventPump, Leadership
+from tenure.engine.pumps import EVENT_FAILED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS, ROLES, EventPump, Leadership
 from tenure.engine.replacement import Replacer
 from tenure.engine.roster import make_parents
-from tenure.engine.standing import COMMANDS, Standing
 from tenure.engine.submissions import Submissions, check_member_id
 from tenure.engine.wall_clock import clock_notices
 from tenure.errors import InvalidArgument, LearnerBehind, StorageError, Timeout
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     import uuid
     from collections.abc import Callable, Mapping, Sequence
 
-    from tenure._host.group_core import GroupCore
+    from tenure._host.python.group_core import GroupCore
     from tenure._net.tls import SecureContext
     from tenure._redis.connections.edge import RedisFrontEnd
     from tenure.machine import StateMachine
@@ -200,18 +200,18 @@ class NativeEngine(GroupEngine, EarlierCalls):
         group.keep()
         note_build(directory, sync=config.fsync != "never")
         lifecycle = Lifecycle(core, config.shutdown_timeout_s)
-        self._standing = Standing(core, lambda: group.addresses.get(core.member_id))
+        self._membership_status = MembershipStatus(core, lambda: group.addresses.get(core.member_id))
         self._replacer = Replacer(
             core,
             lifecycle,
-            self._standing,
+            self._membership_status,
             lambda: group.current(time.monotonic_ns() + ASK_NS),
             without_owning(self._change_members),
             by_itself=config.replace_lost_members,
         )
         others = [suited(one) for one in core.further]
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
-        events = EventPump(core, lifecycle, following(group, self._standing, self._replacer), further=losses)
+        events = EventPump(core, lifecycle, following(group, self._membership_status, self._replacer), further=losses)
 
         most_bytes = config.options()["max_unit_bytes"] if machine is None else config.max_message_bytes
 
@@ -221,7 +221,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
                 most_bytes,
                 lambda: failure_name(core.gauges()["failed"]),
                 core.gauges,
-                self._standing.because,
+                self._membership_status.because,
             )
             calls = Submissions(core, lifecycle, group, outcomes, config)
             known = {"lifecycle": lifecycle, "config": config, "addresses": group.addresses}
@@ -290,7 +290,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
     def _notices(self) -> tuple[Notice, ...]:
         clock = clock_notices(self._core.member_id, self.state_machine)
         certificates = certificate_notices(self._core.member_id, self._credentials.expiries)
-        return (*self._standing.notices, *self._replacer.notices, *clock, *certificates)
+        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates)
 
     @property
     def port(self) -> int:
@@ -332,7 +332,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
 
     def name_commands(self) -> None:
         """Have notices name commands of `tenure` as remedies, not calls: there is an endpoint for them."""
-        self._standing.remedies = COMMANDS
+        self._membership_status.remedies = COMMANDS
 
     def configuration(self) -> Membership:
         """Who belongs to the group, as this member has applied it, without asking anybody.
@@ -387,7 +387,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
     def replace(self, id: int, *, timeout: float | None = None) -> Membership:
         """Let a voter that lost its disk, and runs again, come back as a new member in its own place."""
         deadline_ns = self._calls.deadline_ns(timeout)
-        self._standing.check_belongs()
+        self._membership_status.check_belongs()
         self._replacer.ask(check_member_id("id", id))
         while (found := self.configuration()).member(id) is not None or found.joint:
             if 0 <= deadline_ns <= time.monotonic_ns():
@@ -426,7 +426,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
         self, changes: Sequence[MemberChange], *, timeout: float | None = None, meet_first: bool = False
     ) -> Membership:
         self._calls.check()
-        self._standing.check_belongs()
+        self._membership_status.check_belongs()
         numeric_changes = [
             MemberChange(
                 one.change,
@@ -502,14 +502,16 @@ def redis_place(address: str | None, listen: str | None, peer_host: str) -> Redi
     return RedisPlace(dialled("redis", only), place)  # a name stays one: certificates may carry it
 
 
-def following(group: GroupMembership, standing: Standing, replacer: Replacer) -> Callable[[int, int], None]:
+def following(
+    group: GroupMembership, membership_status: MembershipStatus, replacer: Replacer
+) -> Callable[[int, int], None]:
     """What an engine does about an event of its host, besides telling it."""
 
     def follow(kind: int, code: int) -> None:
         if kind == EVENT_MEMBERS:
             group.refresh()
-        elif kind == EVENT_STANDING:
-            standing.refresh()
+        elif kind == EVENT_MEMBERSHIP_STATUS:
+            membership_status.refresh()
         elif kind == EVENT_FAILED and code == Code.BEGUN_ANEW:
             group.close_for_good()
         replacer.look()
@@ -531,8 +533,8 @@ def redis_front(
     if isinstance(state_machine, KeyValueMachine):
         # What a member asks the leader must understand, whether its own program ever asks the like or not.
         import tenure._redis.codec
+        import tenure._store.deduplication
         import tenure._store.locks
-        import tenure._store.once
         import tenure._store.transaction  # noqa: F401 - importing a language teaches it to the store
     if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MOST_IO_THREADS:
         raise refuse("io_threads", f"{io_threads!r} is no number of threads, 0 to {MOST_IO_THREADS}")

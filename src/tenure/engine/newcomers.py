@@ -12,13 +12,13 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from tenure.engine.standing import Handshake, read_report
+from tenure.engine.membership_status import Handshake, read_report
 from tenure.errors import InvalidArgument, OtherGroup
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._host.core import HostCore
+    from tenure._host.python.host_core import HostCore
 
 __all__ = ["meet"]
 

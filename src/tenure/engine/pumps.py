@@ -12,24 +12,32 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
+from tenure.engine.memory_limit import Room
 from tenure.engine.outcome import Code, command_raised, failure_name, log_is_newer, state_diverged
 from tenure.engine.protocol import State
-from tenure.engine.room import Room
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from tenure._host.core import HostCore
-    from tenure._host.group_core import GroupCore
+    from tenure._host.python.group_core import GroupCore
+    from tenure._host.python.host_core import HostCore
     from tenure.engine.lifecycle import Lifecycle
     from tenure.errors import MemberFailed
 
-__all__ = ["EVENT_FAILED", "EVENT_MEMBERS", "EVENT_STANDING", "ROLES", "EventPump", "Leadership", "slice_end_ns"]
+__all__ = [
+    "EVENT_FAILED",
+    "EVENT_MEMBERS",
+    "EVENT_MEMBERSHIP_STATUS",
+    "ROLES",
+    "EventPump",
+    "Leadership",
+    "slice_end_ns",
+]
 
 logger = logging.getLogger("tenure.engine")
 
 # Event kinds of `_host/member_state.pxd`, roles of `_raft/types.pxd`.
-EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_STANDING = 1, 2, 3, 4, 5, 6
+EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
 EVENT_SLOW_DISK = 7
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 

@@ -22,10 +22,10 @@ import uuid
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tenure._raft.node import founding_entry
+from tenure._raft.membership_status import founding_payload
 from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure.engine import exchange
 from tenure.engine import roster as rosters
@@ -253,7 +253,7 @@ def copy_log(number: int, group: RecoveredGroup, member_id: int, log: WriteAhead
 def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, bytes, int]:
     """The entry as the new cluster has it: a change of the old group is nothing to it."""
     if entry.kind == ENTRY_FOUNDING:
-        return entry.term, entry.index, founding_entry(entry.term, nonce, (member_id,)).data, ENTRY_FOUNDING
+        return entry.term, entry.index, founding_payload(nonce, (member_id,)), ENTRY_FOUNDING
     if entry.kind != ENTRY_NORMAL:
         return entry.term, entry.index, b"", ENTRY_NORMAL
     return entry.term, entry.index, entry.data, ENTRY_NORMAL

@@ -21,17 +21,17 @@ import time
 from typing import TYPE_CHECKING, Any, Protocol
 
 from tenure.engine.greenlets import new_thread
+from tenure.engine.membership_status import Refusal
 from tenure.engine.protocol import Change, MemberChange, Notice
-from tenure.engine.standing import Refusal
 from tenure.errors import InvalidArgument, LearnerBehind, OutcomeUnknown, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from tenure._host.core import HostCore
+    from tenure._host.python.host_core import HostCore
     from tenure.engine.lifecycle import Lifecycle
+    from tenure.engine.membership_status import MembershipStatus
     from tenure.engine.protocol import Membership
-    from tenure.engine.standing import Standing
 
 __all__ = ["MOST_A_DAY", "Replacer"]
 
@@ -58,7 +58,7 @@ class Replacer:
         self,
         core: HostCore,
         lifecycle: Lifecycle,
-        standing: Standing,
+        membership_status: MembershipStatus,
         configuration: Callable[[], Membership],
         change: ChangeMembers,
         *,
@@ -67,7 +67,7 @@ class Replacer:
         """`configuration` and `change` are the engine's; `by_itself`: the operator need not ask."""
         self._core = core
         self._lifecycle = lifecycle
-        self._standing = standing
+        self._membership_status = membership_status
         self._configuration = configuration
         self._change = change
         self._by_itself = by_itself
@@ -108,13 +108,15 @@ class Replacer:
         """Whom only an operator can have replaced now."""
         if not self._by_itself or not self._leads() or not self._is_exhausted():
             return ()
-        waiting = [id for id, other in self._standing.report.others.items() if other.refusal == Refusal.LOST_DISK]
+        waiting = [
+            id for id, other in self._membership_status.report.others.items() if other.refusal == Refusal.LOST_DISK
+        ]
         return tuple(
             Notice(
                 "replacements_used_up",
                 (id,),
                 f"member {id} is not replaced by itself: {MOST_A_DAY} members lost their disks within a day; find out "
-                f"why, then ask for it by {self._standing.remedies.replace.format(id=id)}",
+                f"why, then ask for it by {self._membership_status.remedies.replace.format(id=id)}",
             )
             for id in waiting
         )
@@ -174,7 +176,7 @@ class Replacer:
 
     def _lost(self, group: Membership) -> dict[int, int]:
         """The voters that say so, with the instance of each process."""
-        others = self._standing.report.others
+        others = self._membership_status.report.others
         return {
             id: others[id].instance
             for id in group.voters

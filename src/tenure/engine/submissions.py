@@ -18,8 +18,8 @@ from tenure.engine.outcome import timed_out
 from tenure.errors import Closed, NotLeader, Overloaded, ProposalRefused, Timeout
 
 if TYPE_CHECKING:
-    from tenure._host.completions import Claim, CompletionInbox
-    from tenure._host.group_core import GroupCore
+    from tenure._host.python.completions import Claim, CompletionInbox
+    from tenure._host.python.group_core import GroupCore
     from tenure.config import Config
     from tenure.engine.lifecycle import Lifecycle
     from tenure.engine.membership import GroupMembership

@@ -1,6 +1,6 @@
 """Is this history linearizable? The Python face of the compiled checker: texts in, a verdict with its reasons out.
 
-`check` turns keys and values into integers, hands all operations to `tenure._proof.linearizability` in one buffer (the
+`check` turns keys and values into integers, hands all operations to the compiled checker in one buffer (the
 GIL is released during the search), and turns the answer back. It may be called from any thread and keeps nothing. A
 search that exceeds its bounds is UNDECIDED: never reported as linearizable.
 """
@@ -13,7 +13,7 @@ from array import array
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from tenure._proof import linearizability as compiled
+from tenure._dev.proof import linearizability as compiled
 from tenure.sim.history import INCR_ERROR, INT64_MAX, INT64_MIN, HistoryError, Operation, complaint
 
 if TYPE_CHECKING:

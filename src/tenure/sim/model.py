@@ -2,7 +2,7 @@
 
 Every state of a small world is visited. With all guards on no invariant may fail in any of them; with one guard missing
 the invariant that it is there for must fail, and a shortest way there is told. The rules are in
-`tenure._proof.model_rules`; `docs/model.md` says how to read them, what they abstract from, and what was found.
+`tenure._dev.proof.model_rules`; `docs/model.md` says how to read them, what they abstract from, and what was found.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from tenure._proof.model_search import CHANGES, Search
-from tenure._proof.model_search import INVARIANTS as _INVARIANTS
+from tenure._dev.proof.model_search import CHANGES, Search
+from tenure._dev.proof.model_search import INVARIANTS as _INVARIANTS
 from tenure.sim.model_trace import Trace, told
 
 if TYPE_CHECKING:

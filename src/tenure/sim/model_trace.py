@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from tenure._proof.model_search import CHANGES
+from tenure._dev.proof.model_search import CHANGES
 
 __all__ = ["MemberView", "StateView", "Trace", "told"]
 

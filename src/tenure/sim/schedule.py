@@ -15,7 +15,7 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from tenure._proof.simulator import MESSAGES, OPERATIONS, VIAS
+from tenure._dev.proof.simulator import MESSAGES, OPERATIONS, VIAS
 from tenure.sim.profile import FAULTS, MS, Profile
 
 if TYPE_CHECKING:

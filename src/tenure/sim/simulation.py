@@ -15,7 +15,7 @@ import dataclasses
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeAlias
 
-from tenure._proof.simulator import Simulator
+from tenure._dev.proof.simulator import Simulator
 from tenure.sim.history import Operation, OpName, StatusName, Value
 from tenure.sim.machines import Bridge, MachineViolation
 from tenure.sim.schedule import Call, Fate, Fault, Schedule

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from tenure._host.core import CAMPAIGN
+from tenure._host.python.host_core import CAMPAIGN
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator.store import Store, free_addresses
 from tenure.engine import NativeEngine, State

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 import tenure
-from tenure._net.endpoint import Endpoint
+from tenure._dev.endpoint import Endpoint
 from unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_for, pump_until
 
 # Answers every message with its term, as the member `id`; dials member 1.
 ECHO = """
 import sys
-from tenure._net.endpoint import Endpoint
-from tenure._raft.node import Message
+from tenure._dev.endpoint import Endpoint
+from tenure._dev.raft.node import Message
 
 id, start_counter, port, peer_port = map(int, sys.argv[1:5])
 echo = Endpoint(id, cluster_id=bytes.fromhex(sys.argv[5]), start_counter=start_counter, port=port)

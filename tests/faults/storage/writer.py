@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import sys
-import warnings
 
-warnings.simplefilter("ignore", RuntimeWarning)
+from tenure._dev import file_faults
+from tenure._storage.wal import WriteAheadLog
 
-from tenure._storage.wal import WriteAheadLog  # noqa: E402
-
+if faults := os.environ["TENURE_STORAGE_FAULTS"]:
+    file_faults.configure(faults)
 path, flushes = sys.argv[1], int(sys.argv[2])
 log = WriteAheadLog(path, bytes(range(16)), 7, segment_bytes=1 << 16)
 found = log.recovered().get(1)

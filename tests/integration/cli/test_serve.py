@@ -279,7 +279,7 @@ def test_status_of_what_is_no_address_and_of_nobody():
 
 def test_help_imports_no_simulator_and_no_host():
     code = "import sys; from tenure.cli.app import app; app(['--help'], standalone_mode=False); "
-    code += "assert not [m for m in sys.modules if m.startswith(('tenure._proof', 'tenure._host', 'tenure.sim'))]"
+    code += "assert not [m for m in sys.modules if m.startswith(('tenure._dev.proof', 'tenure._host', 'tenure.sim'))]"
     done = subprocess.run(
         [__import__("sys").executable, "-c", code], capture_output=True, text=True, timeout=30, check=False
     )

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tenure.coordinator.space import StoreSpace
+from tenure.coordinator.adapter_store import StoreSpace
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
 from tenure.testing import Cluster
 

@@ -11,9 +11,9 @@ from tests.unit.dynamodb.test_updates import *  # noqa: F403
 
 import tenure
 from dynamo import Database
-from tenure.adapters.dynamodb import once
+from tenure.adapters.dynamodb import deduplication
 from tenure.config import Config
-from tenure.coordinator.space import StoreSpace
+from tenure.coordinator.adapter_store import StoreSpace
 
 
 @pytest.fixture(scope="module")
@@ -39,10 +39,12 @@ def table(db):
 
 
 def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
-    monkeypatch.setattr(once, "TOKENS", once.TOKENS._replace(period_s=1))  # instead of ten minutes
+    monkeypatch.setattr(deduplication, "TOKENS", deduplication.TOKENS._replace(period_s=1))  # instead of ten minutes
     put = {"Put": {"TableName": "things", "Item": {"p": {"S": "a"}}}}
     table("TransactWriteItems", TransactItems=[put], ClientRequestToken="mine")
-    wait_until(lambda: not any(key.startswith(once.TOKENS.start) for key in table.kept_keys()), "a token that ends")
+    wait_until(
+        lambda: not any(key.startswith(deduplication.TOKENS.start) for key in table.kept_keys()), "a token that ends"
+    )
     assert table.get(p="a")
 
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from tenure import errors
-from tenure._host.core import BOOK_MEMBERS
+from tenure._host.python.host_core import BOOK_MEMBERS
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config

@@ -10,7 +10,7 @@ import pytest
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 from tenure.config import Config
 from tenure.engine import State
 from tenure.errors import StateDiverged

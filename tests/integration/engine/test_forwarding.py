@@ -11,8 +11,8 @@ import time
 import pytest
 
 from tenure import errors
-from tenure._host.completions import CompletionInbox
-from tenure._host.core import DELIVER
+from tenure._host.python.completions import CompletionInbox
+from tenure._host.python.host_core import DELIVER
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
 

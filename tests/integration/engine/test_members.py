@@ -10,8 +10,8 @@ import pytest
 
 from tenure import errors
 from tenure._core.clock import now_ns
-from tenure._host.completions import CompletionInbox
-from tenure._host.core import PROPOSE, READ
+from tenure._host.python.completions import CompletionInbox
+from tenure._host.python.host_core import PROPOSE, READ
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config

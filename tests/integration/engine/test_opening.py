@@ -10,12 +10,12 @@ import time
 import pytest
 
 from tenure import errors
+from tenure._dev import file_faults
 from tenure._redis.codec import encode
-from tenure._storage import file_faults
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import Engine, LeaseProvider, LeaseReader, Members, NativeEngine, State, native
-from tenure.engine.earlier import EarlierCalls
+from tenure.engine.first_release import EarlierCalls
 
 from .cluster import CLUSTER_ID, FAST, Dictionary, free_addresses
 

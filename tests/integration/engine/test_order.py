@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from tenure._host.completions import CompletionInbox
-from tenure._host.core import PROPOSE
+from tenure._host.python.completions import CompletionInbox
+from tenure._host.python.host_core import PROPOSE
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
+from tenure._dev import file_faults
 from tenure._redis.codec import encode
-from tenure._storage import file_faults
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.errors import CorruptLog

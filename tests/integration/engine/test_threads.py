@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from tenure._host.core import PROPOSE, READ
+from tenure._host.python.host_core import PROPOSE, READ
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
 from tenure.errors import (

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 

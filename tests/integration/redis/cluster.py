@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.faults.cluster import free_ports
 
-from tenure._host.core import HostCore
+from tenure._host.python.host_core import HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
 from tenure._store.machine import KeyValueMachine
 

@@ -14,7 +14,7 @@ import pytest
 import redis
 from tests.integration.redis.cluster import wait_until
 
-from tenure._host.core import TRANSFER
+from tenure._host.python.host_core import TRANSFER
 
 from .wire import Error, Status, Wire, encode
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import redis
 
-from tenure._host.core import TRANSFER
+from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine

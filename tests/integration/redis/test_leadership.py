@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tenure._host.core import CHANGE, TRANSFER, HostCore
+from tenure._host.python.host_core import CHANGE, TRANSFER, HostCore
 from tenure.engine.outcome import OK
 
 from .cluster import cluster, wait_until

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tenure._host import forwarder
-from tenure._host.completions import CompletionInbox
-from tenure._host.core import DELIVER
+from tenure._host.python.completions import CompletionInbox
+from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
-from tenure._store import once
+from tenure._store import deduplication
 
 from .cluster import cluster, wait_until
 from .wire import Error, Status, Wire, encode
@@ -54,7 +54,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             assert wire.call("SET", "a", 1) == Status(b"OK")
             network.hold((leader.id, follower.id))
             wire.send(encode("INCR", "by-client"))
-            numbered = [once.encode(SESSION, n, 1, command((b"INCR", b"by-caller"))) for n in (1, 2)]
+            numbered = [deduplication.encode(SESSION, n, 1, command((b"INCR", b"by-caller"))) for n in (1, 2)]
             waits = beside.submit(follower.core.call, DELIVER, numbered[0], 1, time.monotonic_ns() + LIMIT_NS)
             claim = follower.core.post(DELIVER, numbered[1], 1, inbox, 1)
             wait_until(lambda: third.machine.get(b"by-client") == b"1" and third.machine.get(b"by-caller") == b"2")

@@ -15,7 +15,7 @@ import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
 
 import tenure
-from tenure._host.core import TRANSFER
+from tenure._host.python.host_core import TRANSFER
 
 from .cluster import cluster, wait_until
 from .wire import Error, Status, Wire, encode

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._host.core import TRANSFER
+from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
 from tenure.engine.native import MOST_IO_THREADS

@@ -14,7 +14,7 @@ from tenure.cli import join
 from tenure.cli.join import Joiner, invitation_json, invite, joining_settings
 from tenure.cli.settings import MemberAddresses, parse_settings
 from tenure.engine import roster as rosters
-from tenure.engine.identity import cluster_uuid
+from tenure.engine.cluster_name import cluster_uuid
 from tenure.engine.roster import Roster
 from tenure.errors import (
     AlreadyMember,

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from tenure._storage.records import Snapshot
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog, crc32c
 from tenure.cli.app import app
 

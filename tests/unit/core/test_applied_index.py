@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tenure._core import stress
 from tenure._core.applied_index import AppliedIndex, WaitResult
+from tenure._dev import core_stress
 
 SECOND_NS = 10**9
 WAIT_REACHED, WAIT_TIMED_OUT, WAIT_FAILED = WaitResult.WAIT_REACHED, WaitResult.WAIT_TIMED_OUT, WaitResult.WAIT_FAILED
@@ -110,7 +110,7 @@ def test_a_sleeper_for_a_later_index_is_left_asleep() -> None:
         return int(line.split()[1])
 
     before = sleeps()
-    stress.publish_range(applied, 1, 200_000)
+    core_stress.publish_range(applied, 1, 200_000)
     assert sleeps() - before <= 2
     applied.publish(10**9)
     join_all(threads)

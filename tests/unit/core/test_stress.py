@@ -9,11 +9,12 @@ from functools import partial
 
 import pytest
 
-from tenure._core import clock, stress
+from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex, WaitResult
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 from tenure._core.queue import PointerQueue
+from tenure._dev import core_stress
 
 SCALE = float(os.environ.get("TENURE_STRESS", "1"))
 
@@ -37,7 +38,7 @@ def at_once(*calls: Callable[[], object]) -> list[object]:
 
 
 def test_the_lease_word_under_fire() -> None:
-    storm = stress.LeaseStorm(Lease())
+    storm = core_stress.LeaseStorm(Lease())
     count = int(200_000 * SCALE)
     results = at_once(
         lambda: storm.invalidate(count),
@@ -52,7 +53,7 @@ def test_the_lease_word_under_fire() -> None:
 def test_closing_under_fire_is_for_good() -> None:
     for _ in range(int(20 * SCALE) or 1):
         lease = Lease()
-        extend = partial(stress.LeaseStorm(lease).extend, 20_000)
+        extend = partial(core_stress.LeaseStorm(lease).extend, 20_000)
         at_once(extend, extend, lease.close)
         assert (lease.generation, lease.expiry_ns) == (0, 0)
 
@@ -75,9 +76,9 @@ def test_the_applied_index_never_goes_back_for_any_reader() -> None:
     applied = AppliedIndex()
     last = int(300_000 * SCALE)
     results = at_once(
-        lambda: stress.publish_range(applied, 1, last),
-        lambda: stress.watch_index(applied, last),
-        lambda: stress.watch_index(applied, last),
+        lambda: core_stress.publish_range(applied, 1, last),
+        lambda: core_stress.watch_index(applied, last),
+        lambda: core_stress.watch_index(applied, last),
         lambda: [applied.wait(index, 60 * 10**9) for index in range(1, last, max(1, last // 200))],
     )
     assert results[1:3] == [0, 0]
@@ -88,7 +89,7 @@ def test_the_applied_index_never_goes_back_for_any_reader() -> None:
 @pytest.mark.parametrize("capacity", [2, 16, 4096])
 def test_everything_pushed_arrives_once_and_in_each_producers_order(with_epoll: bool, capacity: int) -> None:
     queue = PointerQueue(capacity)
-    storm = stress.QueueStorm(queue, with_epoll)
+    storm = core_stress.QueueStorm(queue, with_epoll)
     each = int((20_000 if capacity == 2 else 100_000) * SCALE)
     producers = 4
     *_, consumed = at_once(
@@ -101,7 +102,7 @@ def test_everything_pushed_arrives_once_and_in_each_producers_order(with_epoll: 
 
 def test_a_loop_that_is_awake_is_not_written_to() -> None:
     queue = PointerQueue(1 << 16)
-    storm = stress.QueueStorm(queue, True)
+    storm = core_stress.QueueStorm(queue, True)
     storm.produce(0, 10_000)
     assert storm.eventfd_writes == 0, "nobody was asleep"
     assert storm.consume(10_000, 10**9) == (10_000, 0)
@@ -111,7 +112,7 @@ def test_a_loop_that_is_awake_is_not_written_to() -> None:
 def test_every_push_wakes_a_consumer_that_sleeps_after_each(with_epoll: bool) -> None:
     """Ping-pong over two queues: one lost wake-up and it stands still."""
     there, back = PointerQueue(2), PointerQueue(2)
-    out, home = stress.QueueStorm(there, with_epoll), stress.QueueStorm(back, with_epoll)
+    out, home = core_stress.QueueStorm(there, with_epoll), core_stress.QueueStorm(back, with_epoll)
     rounds = int(2000 * SCALE)
 
     def echo() -> int:
@@ -124,6 +125,6 @@ def test_every_push_wakes_a_consumer_that_sleeps_after_each(with_epoll: bool) ->
 
 
 def test_native_threads_take_no_signals_and_carry_a_name() -> None:
-    facts = stress.native_thread_facts(b"stress-thread-with-a-long-name", 256 * 1024)
+    facts = core_stress.native_thread_facts(b"stress-thread-with-a-long-name", 256 * 1024)
     assert (facts["unblocked"], facts["name"]) == (0, b"stress-thread-w")
     assert 256 * 1024 <= facts["stack_bytes"] < 2 << 20, "as asked (a sanitizer adds its own), and not the default"

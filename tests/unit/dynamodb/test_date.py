@@ -6,7 +6,7 @@ import pytest
 
 from dynamo import Database, values
 from memory_space import MemorySpace
-from tenure.adapters.dynamodb import once
+from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.dynamodb.upkeep import Upkeep
 
 THEN = 1_900_000_000
@@ -33,10 +33,10 @@ class DatedSpace(MemorySpace):
         def with_lives(writer):
             put = writer.put
 
-            def put_for(key, value, life_ms=0):
+            def put_for(key, value, ttl_ms=0):
                 put(key, value)
-                if life_ms:
-                    self.ends[key] = self.now + life_ms / 1000
+                if ttl_ms:
+                    self.ends[key] = self.now + ttl_ms / 1000
 
             writer.put = put_for
             return function(writer)
@@ -106,9 +106,9 @@ def test_answers_are_kept_by_the_groups_date(dated, monkeypatch):
     upkeep = Upkeep(dated.space)
     dated.run(upkeep.round())
     assert dated("UpdateItem", b"id-1", **request) == first
-    dated.space.now += 3 * once.INVOCATIONS.period_s
+    dated.space.now += 3 * deduplication.INVOCATIONS.period_s
     dated.run(upkeep.round())
-    assert not any(key.startswith(once.INVOCATIONS.start) for key in dated.kept_keys())
+    assert not any(key.startswith(deduplication.INVOCATIONS.start) for key in dated.kept_keys())
 
 
 @pytest.mark.parametrize("begun", [0, 1, 300, 599])

@@ -9,7 +9,7 @@ import pytest
 from dynamo import Database, Refusal, refused, values
 from memory_space import MemorySpace
 from tenure import errors
-from tenure.adapters.dynamodb import once
+from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.dynamodb.service import Service
 from tenure.adapters.dynamodb.upkeep import Upkeep
 
@@ -53,10 +53,10 @@ def test_an_answer_is_found_by_another_member_and_dropped_in_time(table, monkeyp
         assert other("UpdateItem", b"id-1", **INCREMENT)["Attributes"]["n"] == {"N": "1"}
     upkeep = Upkeep(table.space, clock=lambda: now[0])
     table.run(upkeep.round())
-    assert any(key.startswith(once.INVOCATIONS.start) for key in table.kept_keys())
-    now[0] += 3 * once.INVOCATIONS.period_s
+    assert any(key.startswith(deduplication.INVOCATIONS.start) for key in table.kept_keys())
+    now[0] += 3 * deduplication.INVOCATIONS.period_s
     table.run(upkeep.round())
-    assert not any(key.startswith(once.INVOCATIONS.start) for key in table.kept_keys())
+    assert not any(key.startswith(deduplication.INVOCATIONS.start) for key in table.kept_keys())
     other.close()
 
 
@@ -184,12 +184,12 @@ def large(**more):
 
 def kept_bytes(db) -> int:
     """What answers take."""
-    start = once.INVOCATIONS.start
+    start = deduplication.INVOCATIONS.start
     return sum(len(value) for _, value in db.run(db.space.read(lambda reader: list(reader.items(start, b"B")))))
 
 
 def test_answers_that_are_alike_are_kept_once(table):
-    table.service.parts = once.Parts(whole=0)
+    table.service.parts = deduplication.Parts(whole=0)
     item = {"p": "count", "a": "x" * 100_000, "m": {"M": {"deep": {"L": [{"S": "é" * 500}]}}}}
     table.put(**item)
     answers = [table("UpdateItem", b"id-%d" % number, **large()) for number in range(100)]
@@ -206,7 +206,7 @@ def test_answers_that_are_alike_are_kept_once(table):
 @pytest.mark.parametrize("operation", ["PutItem", "DeleteItem"])
 @pytest.mark.parametrize("whole", [0, 1_000_000])
 def test_the_old_item_is_told_again(table, operation, whole):
-    table.service.parts = once.Parts(whole=whole)
+    table.service.parts = deduplication.Parts(whole=whole)
     item = values({"p": "k", "a": "x" * 5000, "n": 1})
     table("PutItem", TableName="things", Item=item)
     given = {"Item": values({"p": "k"})} if operation == "PutItem" else {"Key": values({"p": "k"})}
@@ -217,7 +217,7 @@ def test_the_old_item_is_told_again(table, operation, whole):
 
 
 def test_large_answers_have_a_limit_and_what_was_done_stays_done(table):
-    table.service.parts = once.Parts(100_000, whole=0)
+    table.service.parts = deduplication.Parts(100_000, whole=0)
     for number in range(50):
         changed = {"UpdateExpression": "SET a = :a ADD n :one"}
         changed["ExpressionAttributeValues"] = {":one": {"N": "1"}, ":a": {"S": f"{number:04}" * 2500}}
@@ -231,11 +231,11 @@ def test_large_answers_have_a_limit_and_what_was_done_stays_done(table):
 
 
 def test_a_few_large_answers_are_kept_as_earlier_builds_know_them(table):
-    table.service.parts = once.Parts(whole=25_000)
+    table.service.parts = deduplication.Parts(whole=25_000)
     table.put(p="count", a="x" * 10_000)
     for number in range(10):
         table("UpdateItem", b"id-%d" % number, **large())
-    start = once.INVOCATIONS.start
+    start = deduplication.INVOCATIONS.start
     kept = table.run(table.space.read(lambda reader: [value for _, value in reader.items(start, b"B")]))
     whole = [json.loads(value)["Attributes"]["n"] for value in kept if value.startswith(b'{"Attributes"')]
     assert sorted(int(n["N"]) for n in whole) == [1, 2]
@@ -245,7 +245,7 @@ def test_a_few_large_answers_are_kept_as_earlier_builds_know_them(table):
 def test_answers_are_found_that_other_builds_have_kept_whole(table):
     body = json.dumps(large()).encode()
     answer = b'{"Attributes":{"p":{"S":"count"},"a":{"S":"%s"}}}' % (b"x" * 5000)
-    digest = once.digest_of(b"id-1", b"DynamoDB_20120810.UpdateItem", body)
-    period = once.INVOCATIONS.period(time.time())
-    table.run(table.space.write(lambda writer: writer.put(once.INVOCATIONS.key(period, digest), answer)))
+    digest = deduplication.digest_of(b"id-1", b"DynamoDB_20120810.UpdateItem", body)
+    period = deduplication.INVOCATIONS.period(time.time())
+    table.run(table.space.write(lambda writer: writer.put(deduplication.INVOCATIONS.key(period, digest), answer)))
     assert table.raw("UpdateItem", body, b"id-1") == json.loads(answer)

@@ -5,7 +5,7 @@ import pickle
 
 import pytest
 
-from tenure._host.machine_edge import DUMP, ENTRIES, RESTORE
+from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure.engine import applying
 from tenure.engine.applying import ApplyPump
 from tenure.engine.lifecycle import Lifecycle

@@ -6,7 +6,7 @@ from fractions import Fraction
 
 import pytest
 
-from tenure._host.core import HostCore
+from tenure._host.python.host_core import HostCore
 from tenure.config import Config, UnsafeConfigWarning, check_listen_address
 from tenure.errors import InvalidArgument
 

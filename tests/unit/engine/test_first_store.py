@@ -19,10 +19,10 @@ from tenure import errors
 from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.inspection import LogReader
 from tenure._storage.records import Snapshot
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog, crc32c
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 from tenure.cli.app import app
 from tenure.engine import exchange, roster
 from tenure.engine.first_store import is_first, pending, upgrade

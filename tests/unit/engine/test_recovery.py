@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tenure._raft.node import founding_entry
+from tenure._dev.raft.node import founding_entry
 from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure.engine import exchange, recovery, roster
 from tenure.engine.recovery import pending, recover, survey

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tenure._host.roster import RosterError, RosterView
+from tenure._host.peers.roster import RosterError, RosterView
 
 Facts = list[tuple[int, int, bytes, int]]
 ADDRESSES = [b"127.0.0.1:1", b"[::1]:7000", b"10.0.0.9:65535", b""]

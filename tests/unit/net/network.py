@@ -7,10 +7,10 @@ import socket
 import time
 from collections.abc import Callable
 
-from tenure._net.endpoint import Endpoint, encode_message
+from tenure._dev.endpoint import Endpoint, encode_message
+from tenure._dev.raft.node import Entry, Message
 from tenure._net.frame import TYPES, build, parse
 from tenure._net.handshake import build_hello, parse_hello, parse_refused
-from tenure._raft.node import Entry, Message
 
 CLUSTER = b"one test cluster"
 LARGE = 1 << 30

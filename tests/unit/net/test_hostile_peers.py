@@ -10,10 +10,10 @@ import struct
 
 import pytest
 
-from tenure._net.endpoint import Endpoint, encode_message
+from tenure._dev.endpoint import Endpoint, encode_message
+from tenure._dev.raft.node import Message
 from tenure._net.frame import TYPES, build
 from tenure._net.handshake import build_hello, build_refused, parse_hello, parse_refused
-from tenure._raft.node import Message
 from unit.net.network import (
     CLUSTER,
     RawHost,

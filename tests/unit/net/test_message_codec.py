@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tenure._net.endpoint import decode_message, encode_message
-from tenure._raft.node import MESSAGE_TYPES, REFUSALS, Configuration, Entry, Message, RawNode, Snapshot
+from tenure._dev.endpoint import decode_message, encode_message
+from tenure._dev.raft.node import MESSAGE_TYPES, REFUSALS, Configuration, Entry, Message, RawNode, Snapshot
 
 U64 = st.integers(0, 2**64 - 1)
 I64 = st.integers(-(2**63), 2**63 - 1)

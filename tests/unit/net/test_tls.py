@@ -16,7 +16,7 @@ import pytest
 
 import tenure
 from certificates import Authority
-from tenure._net.endpoint import Endpoint
+from tenure._dev.endpoint import Endpoint
 from tenure._net.tls import MAX_SECRETS, SecureContext, member_context, secret_context, server_context
 from tenure.errors import CredentialsError
 from unit.net.network import (

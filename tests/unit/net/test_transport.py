@@ -11,7 +11,7 @@ import time
 import pytest
 
 from tenure._core import clock
-from tenure._net.endpoint import encode_message
+from tenure._dev.endpoint import encode_message
 from tenure._net.frame import HEADER_BYTES
 from unit.net.network import (
     RawHost,

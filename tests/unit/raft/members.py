@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tenure._raft.node import Configuration, Entry, HardState, Message, RawNode, Ready, Snapshot
+from tenure._dev.raft.node import Configuration, Entry, HardState, Message, RawNode, Ready, Snapshot
 
 NOW = 5_000_000_000_000
 MS = 1_000_000

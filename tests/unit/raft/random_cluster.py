@@ -16,8 +16,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from tenure._core.lease import Lease
-from tenure._raft.changes import Change
-from tenure._raft.node import Configuration, Entry, HardState, Message, RawNode, Ready, Snapshot
+from tenure._dev.raft.changes import Change
+from tenure._dev.raft.node import Configuration, Entry, HardState, Message, RawNode, Ready, Snapshot
 from tenure.errors import InvalidArgument, Refused
 
 MS = 1_000_000

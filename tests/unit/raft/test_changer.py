@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from tenure import errors
-from tenure._raft.changes import Change, Changer, decode_change, encode_change
+from tenure._dev.raft.changes import Change, Changer, decode_change, encode_change
 
 IDS = st.integers(0, 6)
 CHANGES = st.lists(st.builds(Change, st.sampled_from("vlru"), IDS), max_size=6)

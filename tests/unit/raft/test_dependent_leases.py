@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tenure._core.lease import Lease
-from tenure._raft.node import Message, RawNode
+from tenure._dev.raft.node import Message, RawNode
 
 from .members import MS, NOW, VOTERS, elect, flush, member
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tenure import errors
-from tenure._raft.changes import Change, encode_change
-from tenure._raft.node import Entry, HardState, Message, RawNode
+from tenure._dev.raft.changes import Change, encode_change
+from tenure._dev.raft.node import Entry, HardState, Message, RawNode
 
 from .members import MS, NOW, elect, flush, member
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from tenure import errors
-from tenure._proof.raft import node as proof
-from tenure._raft import node as core
-from tenure._raft.changes import Change
-from tenure._raft.node import HardState, Message, RawNode, founding_entry
+from tenure._dev.proof.raft import node as proof
+from tenure._dev.raft import node as core
+from tenure._dev.raft.changes import Change
+from tenure._dev.raft.node import HardState, Message, RawNode, founding_entry
 
 from .members import MS, NOW, finish
 

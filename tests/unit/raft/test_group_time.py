@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure._raft.node import Message, RawNode
+from tenure._dev.raft.node import Message, RawNode
 
 from .members import MS, NOW, elect, flush, member
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tenure import errors
-from tenure._raft.node import Configuration, HardState, Message, Snapshot
+from tenure._dev.raft.node import Configuration, HardState, Message, Snapshot
 
 from .members import NOW, append, elect, entries, finish, flush, member, terms_of
 

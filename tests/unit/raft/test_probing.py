@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tenure._raft.node import Message, RawNode
+from tenure._dev.raft.node import Message, RawNode
 
 from .members import MS, NOW, elect, flush, member
 

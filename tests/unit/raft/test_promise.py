@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tenure._core.lease import Lease
-from tenure._raft.node import HardState, Message, RawNode
+from tenure._dev.raft.node import HardState, Message, RawNode
 
 from .members import MS, NOW, append, elect, flush, member
 

@@ -7,7 +7,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tenure._raft.node import committed_index, vote_result
+from tenure._dev.raft.node import committed_index, vote_result
 
 MEMBERS = st.frozensets(st.integers(1, 9), max_size=7)
 

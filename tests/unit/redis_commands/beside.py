@@ -9,7 +9,7 @@ import subprocess
 import time
 from typing import TYPE_CHECKING, Self
 
-from tenure._redis.trial import RedisByHand
+from tenure._dev.redis_by_hand import RedisByHand
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -102,8 +102,8 @@ class Beside:
         self.history.append(words)
         now_ms = time.time_ns() // 1_000_000
         theirs = self.theirs.call(*words)
-        as_unit = len(self.history) % 3 == 0  # what only reads gives the same reply both ways
-        ours = self.ours.call(*words, protocol=self.protocol, now_ms=now_ms, as_unit=as_unit)
+        as_atomic_write = len(self.history) % 3 == 0  # what only reads gives the same reply both ways
+        ours = self.ours.call(*words, protocol=self.protocol, now_ms=now_ms, as_atomic_write=as_atomic_write)
         if rounded and abs(int(ours[1:]) - int(theirs[1:])) <= 1:
             return ours
         if apart:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tenure._dev.redis_by_hand import RedisByHand
 from tenure._redis.encodings.scan_cursors import forget_cursors
-from tenure._redis.trial import RedisByHand
 
 if TYPE_CHECKING:
     from collections.abc import Callable

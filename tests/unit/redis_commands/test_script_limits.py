@@ -9,8 +9,8 @@ import time
 
 import pytest
 
+from tenure._dev.redis_by_hand import RedisByHand
 from tenure._redis.scripting.script_runs import limit_scripts
-from tenure._redis.trial import RedisByHand
 
 ENDLESS = b"redis.call('set', 'a', 'changed') while true do end"
 # About a twentieth of a second of nothing but Lua.
@@ -141,7 +141,7 @@ def test_a_store_without_room_takes_a_script_back_as_a_whole():
     assert redis.call(b"EVAL", b"return redis.call('set', 'a', 'b')", b"0").startswith(b"-OOM command not allowed")
     assert redis.call(b"EVAL", b"return redis.call('get', 'a')", b"0") == b"$-1\r\n"
     flagged = b"#!lua\nreturn redis.call('get', 'a')"
-    assert redis.call(b"EVAL", flagged, b"0", as_unit=True).startswith(b"-OOM allow-oom flag is not set")
+    assert redis.call(b"EVAL", flagged, b"0", as_atomic_write=True).startswith(b"-OOM allow-oom flag is not set")
     allowed = b"#!lua flags=allow-oom\nreturn redis.call('set', 'a', 'b')"
     assert redis.call(b"EVAL", allowed, b"0") == b"+OK\r\n"
 
@@ -152,7 +152,7 @@ def test_a_known_script_changes_nothing_by_itself(redis: RedisByHand):
     redis.call(b"EVAL", script, b"0")
     entries = redis.index
     for _ in range(3):
-        assert redis.call(b"EVAL", script, b"0", as_unit=True) == b"$1\r\n1\r\n"
+        assert redis.call(b"EVAL", script, b"0", as_atomic_write=True) == b"$1\r\n1\r\n"
     assert redis.index == entries
 
 

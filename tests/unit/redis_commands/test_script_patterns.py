@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._redis.trial import RedisByHand
+from tenure._dev.redis_by_hand import RedisByHand
 
 from .test_scripts import SHOW
 

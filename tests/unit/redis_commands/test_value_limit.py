@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure._redis.trial import RedisByHand
+from tenure._dev.redis_by_hand import RedisByHand
 
 LIMIT = 3000
 OK = b"+OK\r\n"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._storage.wal import WriteAheadLog
 
 CLUSTER = bytes(range(16))

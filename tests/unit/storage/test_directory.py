@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tenure import errors
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._storage.directory import identity_of
 from tenure._storage.wal import WriteAheadLog, crc32c
 

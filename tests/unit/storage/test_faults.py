@@ -9,7 +9,7 @@ import time
 import pytest
 
 from tenure import errors
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 
 
 def indexes(log, group=1):

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tenure import errors
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._storage.wal import WriteAheadLog, crc32c
 
 CLUSTER = bytes(range(16))

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._storage.records import Snapshot
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import crc32c
 from tenure.errors import CorruptLog, DiskFull, ForeignCluster, NewerFormat, StorageError
 

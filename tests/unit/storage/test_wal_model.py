@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from tenure._storage import file_faults
+from tenure._dev import file_faults
 from tenure._storage.records import Entry, HardState, RecoveredGroup, Snapshot
 from tenure._storage.wal import WriteAheadLog
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 
 STRING, LIST, SET, SORTED_SET, HASH, STREAM = range(1, 7)
 KEYS = [b"k%d" % i for i in range(12)] + [b"", b"\0", b"long:" * 300]

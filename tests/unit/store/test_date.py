@@ -6,7 +6,7 @@ import pytest
 
 from tenure._redis.codec import decode, encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import HostByHand, StoreByHand
+from tenure._store.store_by_hand import HostByHand, StoreByHand
 
 NOW_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 
 from .model import Model
 

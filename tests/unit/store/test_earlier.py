@@ -5,8 +5,8 @@ import time
 import pytest
 
 from tenure._redis import codec  # noqa: F401 - teaches the store its language
-from tenure._store.look import UNDECIDED
-from tenure._store.trial import HostByHand
+from tenure._store.reading import UNDECIDED
+from tenure._store.store_by_hand import HostByHand
 from tenure.coordinator import KeyValueMachine, commands
 
 LED, CONFIRMED, SETTLED = range(3)
@@ -52,8 +52,8 @@ def test_a_basis_says_whether_anything_is_undecided():
 def test_what_has_ended_is_found_in_pages():
     machine = KeyValueMachine()
     ends = {b"%03d" % number: 1000 * (1 + number // 2) for number in range(40)}
-    for key, life_ms in ends.items():
-        machine.apply(commands.set(key, b"v", ex=None, px=life_ms))
+    for key, ttl_ms in ends.items():
+        machine.apply(commands.set(key, b"v", ex=None, px=ttl_ms))
     machine.apply(commands.set(b"for ever", b"v", None, None))
     now_ms = machine.date_ms()
     assert machine.find_expired(now_ms) == (0, [])
@@ -61,7 +61,7 @@ def test_what_has_ended_is_found_in_pages():
     while cursor:
         cursor, more = machine.find_expired(now_ms + 15_500, limit=7, cursor=cursor)
         found += more
-    assert found == sorted(key for key, life_ms in ends.items() if life_ms <= 15_000)
+    assert found == sorted(key for key, ttl_ms in ends.items() if ttl_ms <= 15_000)
 
 
 def test_numbers():

@@ -10,13 +10,13 @@ from generated_cpp import function_body, generated_file, python_calls
 @pytest.mark.parametrize(
     ("module", "names"),
     [
-        ("_store.store", ["store_apply", "store_lead", "store_unit", "store_undo", "store_key", "store_entry"]),
+        ("_store.store", ["store_apply", "store_lead", "store_atomic_write", "store_undo", "store_key", "store_entry"]),
         ("_store.effects", ["effects_apply", "put_string", "put_element", "drop_element", "put_item", "state_digest"]),
         ("_store.tree", ["tree_find", "tree_put", "tree_remove", "tree_rank", "cursor_next"]),
         ("_store.versions", ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"]),
         ("_store.dump", ["dump_read", "load_feed", "load_adopt"]),
         ("_store.machine", ["evaluate_in", "drop_ended", "machine_woken"]),
-        ("_redis.execute", ["check_request", "execute_read", "execute_unit"]),
+        ("_redis.execute", ["check_request", "execute_read", "execute_atomic_write"]),
     ],
 )
 def test_functions_below_the_edge_make_no_call_into_python(module: str, names: list[str]) -> None:

@@ -15,9 +15,9 @@ from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 from tenure._redis.codec import encode
 from tenure._store.lease_reads import LeaseReads
-from tenure._store.look import UNDECIDED
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import HostByHand
+from tenure._store.reading import UNDECIDED
+from tenure._store.store_by_hand import HostByHand
 from tenure.errors import ForkedProcess, InvalidArgument
 
 GENERAL = "the general way"

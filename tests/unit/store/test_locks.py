@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from tenure._store.deduplication import encode as once
 from tenure._store.locks import GIVE_BACK, KEEP, TAKE, decode, encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.once import encode as once
-from tenure._store.trial import HostByHand
+from tenure._store.store_by_hand import HostByHand
 
 FIRST_MS = 1_700_000_000_000
 
@@ -17,8 +17,8 @@ class Group:
         self.machine = KeyValueMachine()
         self.host = HostByHand(self.machine)
 
-    def ask(self, kind: int, holder: int, *, at_ms: int = 0, life_ms: int = 1000, name: bytes = b"nightly") -> int:
-        return decode(self.host.propose(encode(kind, name, holder, life_ms), FIRST_MS + at_ms))
+    def ask(self, kind: int, holder: int, *, at_ms: int = 0, ttl_ms: int = 1000, name: bytes = b"nightly") -> int:
+        return decode(self.host.propose(encode(kind, name, holder, ttl_ms), FIRST_MS + at_ms))
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ import time
 import pytest
 
 from tenure._redis.codec import ReplyError, decode, encode
-from tenure._store.look import UNDECIDED
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import HostByHand
+from tenure._store.reading import UNDECIDED
+from tenure._store.store_by_hand import HostByHand
 from tenure.errors import ForkedProcess, InvalidArgument
 
 

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
+from tenure._dev.tree_stress import VersionedMap
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.stress import VersionedMap
-from tenure._store.trial import HostByHand, StoreByHand
+from tenure._store.store_by_hand import HostByHand, StoreByHand
 
 SRC = Path(__file__).resolve().parents[3] / "src"
 OVERHEAD_BYTES = 60

@@ -8,9 +8,9 @@ import pytest
 
 from tenure._redis.codec import decode
 from tenure._redis.codec import encode as command
+from tenure._store.deduplication import encode, encode_for_client, in_line
 from tenure._store.machine import KeyValueMachine
-from tenure._store.once import encode, encode_for_client, in_line
-from tenure._store.trial import HostByHand
+from tenure._store.store_by_hand import HostByHand
 
 INCREMENT = command((b"INCR", b"n"))
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._store.stress import NumberQueue, VersionedMap
+from tenure._dev.tree_stress import NumberQueue, VersionedMap
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tenure._store.trial import StoreByHand, is_entry
+from tenure._store.store_by_hand import StoreByHand, is_entry
 
 from .model import Model
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 
 NOW = 1_000_000
 

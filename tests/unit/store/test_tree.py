@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from tenure._store.stress import VersionedMap
+from tenure._dev.tree_stress import VersionedMap
 
 
 def short_binary(dice: random.Random) -> bytes:

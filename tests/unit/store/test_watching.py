@@ -9,7 +9,7 @@ import pytest
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.trial import HostByHand
+from tenure._store.store_by_hand import HostByHand
 from tenure._store.watching import Forgotten, Watcher, await_change
 
 FIRST_MS = 1_700_000_000_000

@@ -247,7 +247,7 @@ cdef bint read_all(Call* c, Key value, bint applies) noexcept nogil:
 cdef struct Options:
     bint replaces
     bint absolute               # ABSTTL
-    int64_t life_ms
+    int64_t ttl_ms
 
 
 cdef bint take_options(Call* c, Options* o) noexcept nogil:
@@ -290,9 +290,9 @@ cdef void restore(Call* c) noexcept nogil:
     if not o.replaces and find_key(c, c.arguments[1]) != NULL:
         say_error(c, b"BUSYKEY Target key name already exists.")
         return
-    if not take_integer(c, c.arguments[2], &o.life_ms):
+    if not take_integer(c, c.arguments[2], &o.ttl_ms):
         return
-    if o.life_ms < 0:
+    if o.ttl_ms < 0:
         say_error(c, b"ERR Invalid TTL value, must be >= 0")
         return
     if not is_whole(payload):
@@ -305,14 +305,14 @@ cdef void restore(Call* c) noexcept nogil:
         else:
             say_error(c, b"ERR Bad data format")
         return
-    if o.life_ms:
-        o.life_ms = max(time_of_date(c, o.life_ms), <int64_t>1) if o.absolute else o.life_ms + c.now_ms
+    if o.ttl_ms:
+        o.ttl_ms = max(time_of_date(c, o.ttl_ms), <int64_t>1) if o.absolute else o.ttl_ms + c.now_ms
     if not changed(c, drop_key(&c.store.head, c.database, c.arguments[1])):
         return
-    if o.life_ms and o.life_ms <= c.now_ms:
+    if o.ttl_ms and o.ttl_ms <= c.now_ms:
         say_ok(c)
     elif read_all(c, payload, True) and changed(
-            c, set_end(&c.store.head, c.database, c.arguments[1], o.life_ms if o.life_ms else NEVER)):
+            c, set_end(&c.store.head, c.database, c.arguments[1], o.ttl_ms if o.ttl_ms else NEVER)):
         say_ok(c)
     else:
         c.full = True

@@ -14,7 +14,7 @@ from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_error
 from tenure._redis.call cimport (
-    FLAG_BESIDE, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE,
+    FLAG_WHILE_PAUSED, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE,
     GROUP_SCRIPTING, Call, changed, is_word, say_array, say_array_around, say_bulk, say_error, say_integer, say_map,
     say_nil, say_ok, say_set, say_simple, say_text,
 )
@@ -582,7 +582,7 @@ declare(b"function|dump", dump, 2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROU
 declare(b"function|flush", flush, -2, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes every library.")
 declare(b"function|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Lists the subcommands.")
-declare(b"function|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_BESIDE, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Ends the function that runs.")
 declare(b"function|list", list_, -2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Tells which libraries there are, and their functions.")
@@ -590,5 +590,5 @@ declare(b"function|load", load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_N
         b"Loads a library.")
 declare(b"function|restore", restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,
         b"7.0.0", b"Loads the libraries of a dump.")
-declare(b"function|stats", stats, 2, FLAG_NO_SCRIPT | FLAG_BESIDE, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|stats", stats, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Counts libraries and functions.")

@@ -9,8 +9,8 @@ from tenure._redis.call cimport (
     say_integer, say_ok, string_of,
 )
 from tenure._redis.encodings.hyperloglog cimport (
-    REGISTERS, SKETCH_HEAD, has_count, is_dense, is_sketch, register_of, registers_estimate, registers_group,
-    registers_merge, registers_write,
+    REGISTERS, SKETCH_HEAD, has_count, is_dense, is_sketch, register_of, hyperloglog_estimate, hyperloglog_group,
+    hyperloglog_merge, hyperloglog_write,
 )
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport NEVER, end_of, put_string, splice_string
@@ -32,7 +32,7 @@ cdef bint merge_key(Call* c, Key key, uint8_t* registers, Item** item) noexcept 
     if not is_sketch(string_of(c, item[0])):
         say_error(c, b"WRONGTYPE Key is not a valid HyperLogLog string value.")
         return False
-    if not registers_merge(registers, string_of(c, item[0])):
+    if not hyperloglog_merge(registers, string_of(c, item[0])):
         say_error(c, b"INVALIDOBJ Corrupted HLL object detected")
         return False
     return True
@@ -45,7 +45,7 @@ cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noe
     cdef Key value
     cdef bint done
     memset(&bytes, 0, sizeof(bytes))
-    if not changed(c, registers_write(registers, &bytes)):
+    if not changed(c, hyperloglog_write(registers, &bytes)):
         return False
     value.bytes = bytes.data
     value.size = <uint32_t>bytes.size
@@ -62,7 +62,7 @@ cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* places, 
     piece.bytes = bytes
     piece.size = sizeof(bytes)
     for i in range(count):
-        registers_group(registers, places[i] // 4, bytes)
+        hyperloglog_group(registers, places[i] // 4, bytes)
         if not changed(c, splice_string(
                 &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (places[i] // 4), piece.size, piece)):
             return False
@@ -107,7 +107,7 @@ cdef void pfcount(Call* c) noexcept nogil:
     for i in range(1, c.count):
         if not merge_key(c, c.arguments[i], registers, &item):
             return
-    say_integer(c, <int64_t>registers_estimate(registers))
+    say_integer(c, <int64_t>hyperloglog_estimate(registers))
 
 
 cdef void pfmerge(Call* c) noexcept nogil:

@@ -137,7 +137,7 @@ cdef void persist(Call* c) noexcept nogil:
         say_integer(c, 1)
 
 
-cdef void say_life(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
+cdef void say_ttl(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
     cdef int64_t end
     if item == NULL:
@@ -155,19 +155,19 @@ cdef void say_life(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
 
 
 cdef void ttl(Call* c) noexcept nogil:
-    say_life(c, 1000, True)
+    say_ttl(c, 1000, True)
 
 
 cdef void pttl(Call* c) noexcept nogil:
-    say_life(c, 1, True)
+    say_ttl(c, 1, True)
 
 
 cdef void expiretime(Call* c) noexcept nogil:
-    say_life(c, 1000, False)
+    say_ttl(c, 1000, False)
 
 
 cdef void pexpiretime(Call* c) noexcept nogil:
-    say_life(c, 1, False)
+    say_ttl(c, 1, False)
 
 
 # --------------------------------------------------------------------------------------------------- names, databases

@@ -16,13 +16,14 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.blob cimport blob_new
-from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_WAITS
+from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
 from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
 from tenure._host.waiter cimport Caller
 from tenure._redis.call cimport (
-    FLAG_BLOCKING, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_ONCE, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, GROUP_STRING,
-    Call, Command, is_word, say_array, say_array_around, say_bulk, say_error, say_integer, say_nil, take_integer,
+    FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
+    GROUP_STRING, Call, Command, is_word, say_array, say_array_around, say_bulk, say_error, say_integer, say_nil,
+    take_integer,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.codec cimport Reader, take_bytes, take_number
@@ -30,7 +31,7 @@ from tenure._store.effects cimport end_of
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.locks cimport LOCK_GIVE_BACK
 from tenure._store.machine cimport (
-    LANGUAGE_LOCK, LANGUAGE_ONCE, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, drop_ended, evaluate_in,
+    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, drop_ended, evaluate_in,
 )
 from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, item_key
 from tenure._store.transaction cimport count_unchanged
@@ -39,7 +40,7 @@ from tenure._store.tree cimport (
 )
 
 import tenure._store.locks
-import tenure._store.once  # a leader understands every request of these modules
+import tenure._store.deduplication  # a leader understands every request of these modules
 
 cdef enum:
     PAGE_BYTES = 1 << 20
@@ -186,7 +187,7 @@ cdef bint may_ask(Key request, bint waits) noexcept nogil:
     r.bad = False
     if waits:
         return language == LANGUAGE_LOCK
-    if language == LANGUAGE_ONCE:
+    if language == LANGUAGE_DEDUPLICATED:
         if request.size < 9:
             return False
         r.at += 9
@@ -212,8 +213,8 @@ cdef void ask(Call* c, uint64_t ticket) noexcept nogil:
     said.size = <uint32_t>answer.size
     if code == EVALUATION_DONE:
         say_bulk(c, said)
-    elif code == EVALUATION_WAITS:
-        c.waits = True
+    elif code == EVALUATION_BLOCKED:
+        c.blocked = True
     elif code == EVALUATION_NO_MEMORY or code == EVALUATION_TOO_LARGE:
         c.full = True           # the reply says which
     else:
@@ -264,7 +265,8 @@ cdef void withdraw(Forwarder* f, Blob* withdrawal) noexcept nogil:
     forwarder_submit(f, withdrawal, &nobody, REPEATABLE)
 
 
-declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_ONCE, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
+        b"7.0.0",
         b"A request of tenure's own clients.")
 declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Keys in order, for tenure's own clients.")

@@ -12,7 +12,7 @@ from libc.string cimport memchr
 
 from tenure._net.resp cimport reply_error
 from tenure._redis.call cimport (
-    FLAG_BESIDE, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, GROUP_SCRIPTING, Call,
+    FLAG_WHILE_PAUSED, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, GROUP_SCRIPTING, Call,
     changed, is_word, say_array, say_bulk, say_error, say_integer, say_ok,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
@@ -300,7 +300,7 @@ declare(b"script|exists", exists, -3, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, G
         b"Tells which scripts are known.")
 declare(b"script|flush", flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0", b"Forgets every script.")
 declare(b"script|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"5.0.0", b"Lists the subcommands.")
-declare(b"script|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_BESIDE, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+declare(b"script|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Ends the script that runs.")
 declare(b"script|load", load, 3, FLAG_MANY | FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Makes a script known, and returns its SHA1.")

@@ -9,7 +9,7 @@ from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_array, reply_bulk, reply_map, reply_nil, reply_set, reply_simple, resp_integer
 from tenure._redis.call cimport Command
 from tenure._redis.connections.authentication cimport default_needs_password
-from tenure._redis.connections.replies cimport begin_unit
+from tenure._redis.connections.replies cimport begin_atomic_write
 from tenure._redis.connections.say cimport bulk_text, error, put_text
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
@@ -209,7 +209,7 @@ cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t co
 
 # ------------------------------------------------------------------------------------------------------------- changes
 
-cdef bint send_unit(
+cdef bint send_atomic_write(
         ClientSide* s, Client* c, const char* name, const Key* arguments, uint32_t count) noexcept nogil:
     """Everything behind ACL and its subcommand, under another name."""
     cdef Key* words = <Key*>malloc((count - 1) * sizeof(Key))
@@ -218,17 +218,17 @@ cdef bint send_unit(
         return False
     words[0] = key_from(name)
     memcpy(words + 1, arguments + 2, (count - 2) * sizeof(Key))
-    enough = begin_unit(s, c, words, count - 1)
+    enough = begin_atomic_write(s, c, words, count - 1)
     free(words)
     return enough
 
 
 cdef bint acl_setuser(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return send_unit(s, c, b"tenure.user", arguments, count)
+    return send_atomic_write(s, c, b"tenure.user", arguments, count)
 
 
 cdef bint acl_deluser(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return send_unit(s, c, b"tenure.users.gone", arguments, count)
+    return send_atomic_write(s, c, b"tenure.users.gone", arguments, count)
 
 
 # -------------------------------------------------------------------------------------------------------------- the rest

@@ -5,7 +5,7 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._host.member cimport Member
-from tenure._host.roster cimport ROSTER_ADDRESS_BYTES, Roster, RosterCode, RosterEntry
+from tenure._host.peers.roster cimport ROSTER_ADDRESS_BYTES, Roster, RosterCode, RosterEntry
 from tenure._net.transport cimport Transport
 
 cdef struct PlaceBook:

@@ -2,7 +2,7 @@
 
 Who listens on its own machine knows best what others dial, so each host says it of itself, to each peer that it reaches and
 whenever it reaches it again; nothing else changes while a host lives. Nobody passes on what others said. The bytes are those of
-a roster (`_host/roster.pyx`) with the sender alone in it, so their bounds and checks are the same. The id in it says nothing:
+a roster (`_host/peers/roster.pyx`) of the sender alone, so their bounds and checks are the same. The id in it says nothing:
 whose it is, the connection knows, and a host may get another id while it runs.
 
 Threads that serve clients never see the book. They are handed tables: blobs that nobody changes, each with its references.
@@ -12,7 +12,7 @@ from libc.stdint cimport int32_t
 from libc.string cimport memcmp, memset, strcmp
 
 from tenure._core.blob cimport blob_new
-from tenure._host.roster cimport (
+from tenure._host.peers.roster cimport (
     ROSTER_MALFORMED, ROSTER_MEMBERS, roster_claim, roster_encode, roster_find, roster_merge, roster_release, roster_split,
 )
 from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics

@@ -5,7 +5,7 @@ from libc.string cimport strlen, strncmp
 
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_nil, reply_raw, reply_set, reply_simple
 from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_BESIDE, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI,
+    FLAG_ADMIN, FLAG_WHILE_PAUSED, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI,
     FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_WRITE, GROUPS, Command,
 )
 from tenure._redis.connections.say cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
@@ -28,7 +28,7 @@ flag_bits[6], flag_names[6] = FLAG_BLOCKING, b"blocking"
 flag_bits[7], flag_names[7] = FLAG_FAST, b"fast"
 flag_bits[8], flag_names[8] = FLAG_NO_MULTI, b"no_multi"
 flag_bits[9], flag_names[9] = FLAG_MOVABLE_KEYS, b"movablekeys"
-flag_bits[10], flag_names[10] = FLAG_BESIDE, b"allow_busy"
+flag_bits[10], flag_names[10] = FLAG_WHILE_PAUSED, b"allow_busy"
 
 cdef const char* group_names[GROUPS]
 group_names[0] = b"generic"

@@ -7,7 +7,7 @@ cimport cython
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
 
-from tenure._host.roster cimport ROSTER_MALFORMED
+from tenure._host.peers.roster cimport ROSTER_MALFORMED
 from tenure._net.tls cimport SecureContext
 from tenure._redis.connections.addresses cimport book_claim
 from tenure._redis.connections.front cimport front_calls, front_close, front_free, front_open
@@ -18,7 +18,7 @@ from tenure._redis.connections.types cimport (
 import tenure._redis.commands.every
 import tenure._redis.request
 import tenure._redis.connections.session
-from tenure._host.core import CoreError
+from tenure._host.python.host_core import CoreError
 
 DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),

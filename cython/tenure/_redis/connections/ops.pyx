@@ -29,7 +29,7 @@ from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._redis.call cimport FLAG_ONCE
+from tenure._redis.call cimport FLAG_DEDUPLICATED
 from tenure._redis.connections.types cimport (
     OP_IS_ERRAND, OP_IS_WRITE, Client, OpList, ReadBatch, count_abandoned, op_last_holder,
 )
@@ -228,7 +228,7 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
     cdef Blob* command = op.payload
     cdef uint32_t flags = REPEATABLE if op.blocks else ONCE
     op.payload = NULL
-    if not op.command.flags & FLAG_ONCE:
+    if not op.command.flags & FLAG_DEDUPLICATED:
         flags |= NUMBERED
     if not op.blocks and op.held_bytes >= MOST_KEPT:
         flags = 0

@@ -17,7 +17,7 @@ cdef bint say_in_turn(ClientSide* s, Client* client, const char* reply) noexcept
 # Hands it to the op side. A write takes over the request, whose reply may have `reply_bytes`.
 cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
 # A unit that a command about the connection or the group comes to. False without memory.
-cdef bint begin_unit(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
+cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
 # Copies what was asked: the read is run when its turn comes, and a quorum has confirmed it.
 cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil
 # An errand to the clients of all threads; where there are none, the caller does it at once. False without memory.

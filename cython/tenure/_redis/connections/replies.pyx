@@ -106,7 +106,7 @@ cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil:
     hand_over(op)
 
 
-cdef bint begin_unit(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil:
+cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil:
     cdef Blob* request = request_new(client.protocol, 0, words, count)
     cdef Op* op = op_new(s, client, OP_IS_WRITE, client.last_command) if request != NULL else NULL
     if op == NULL:

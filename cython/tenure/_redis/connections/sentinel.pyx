@@ -13,7 +13,7 @@ from libc.string cimport memcpy, strlen
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.vec cimport Vec
-from tenure._host.roster cimport ROSTER_ADDRESS_BYTES
+from tenure._host.peers.roster cimport ROSTER_ADDRESS_BYTES
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_raw, reply_simple, resp_format
 from tenure._raft.types cimport LEADER
 from tenure._redis.connections.addresses cimport Place, Places, places_in, places_leader, places_of

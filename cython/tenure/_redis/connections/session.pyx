@@ -29,7 +29,7 @@ from tenure._redis.connections.client_commands cimport client, set_name
 from tenure._redis.connections.command_docs cimport command_about_commands
 from tenure._redis.connections.monitors cimport stop_monitoring
 from tenure._redis.connections.operator_commands cimport operate, resident_bytes
-from tenure._redis.connections.replies cimport begin_unit
+from tenure._redis.connections.replies cimport begin_atomic_write
 from tenure._redis.connections.say cimport (
     bulk_text, error, is_word, put_field, put_number, put_text, unknown_subcommand, wrong_arity,
 )
@@ -46,8 +46,8 @@ from tenure._redis.connections.types cimport (
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.scripting.script_runs cimport busy_after_ms
 from tenure._redis.table cimport declare_session
+from tenure._store.keyspace_events cimport event_flags_letters
 from tenure._store.node cimport OWN_DATABASE, Root
-from tenure._store.notices cimport notices_letters
 from tenure._store.tree cimport tree_count
 from tenure._store.versions cimport versions_pin, versions_unpin
 
@@ -208,14 +208,14 @@ cdef bint set_config(ClientSide* s, Client* c, const Key* arguments, uint32_t co
         return reply_simple(&c.output, b"OK")
     words[0] = key_of(b"tenure.notices")
     words[1] = letters[0]
-    return begin_unit(s, c, words, 2)
+    return begin_atomic_write(s, c, words, 2)
 
 
 cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:
     """Of the group's notices, with a zero behind them."""
     cdef int32_t slot
     cdef const Root* root = versions_pin(f.store.versions, &slot)
-    cdef Key letters = notices_letters(f.store.versions.base, root)
+    cdef Key letters = event_flags_letters(f.store.versions.base, root)
     cdef size_t taken = min(<size_t>letters.size, size - 1)
     memcpy(into, letters.bytes, taken)
     into[taken] = 0

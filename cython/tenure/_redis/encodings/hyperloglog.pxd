@@ -31,11 +31,11 @@ cdef inline bint has_count(Key value) noexcept nogil:
     return not value.bytes[15] & 0x80
 
 # Raises each register to what the string has. False: it is damaged.
-cdef bint registers_merge(uint8_t* registers, Key value) noexcept nogil
-cdef uint64_t registers_estimate(const uint8_t* registers) noexcept nogil
+cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil
+cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil
 # Which register a thing belongs to, and what it remembers then.
 cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil
 # Four of them as the three bytes that they are in the dense form, which begin at SKETCH_HEAD + 3 * group.
-cdef void registers_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
+cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
 # As a string: sparse while that is short. False: no memory.
-cdef bint registers_write(const uint8_t* registers, Vec[char]* into) noexcept nogil
+cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept nogil

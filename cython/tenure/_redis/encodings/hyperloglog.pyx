@@ -88,7 +88,7 @@ cdef bint merge_sparse(uint8_t* registers, const uint8_t* bytes, uint32_t size) 
     return i == REGISTERS
 
 
-cdef bint registers_merge(uint8_t* registers, Key value) noexcept nogil:
+cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil:
     cdef const uint8_t* bytes = <const uint8_t*>value.bytes + SKETCH_HEAD
     if not is_dense(value):
         return merge_sparse(registers, bytes, value.size - SKETCH_HEAD)
@@ -122,7 +122,7 @@ cdef double tau(double x) noexcept nogil:
     return total / 3
 
 
-cdef uint64_t registers_estimate(const uint8_t* registers) noexcept nogil:
+cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
     cdef uint32_t counts[64]
     cdef double all = REGISTERS, z
     cdef uint32_t i
@@ -148,7 +148,7 @@ cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
     into.size = SKETCH_HEAD
 
 
-cdef void registers_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil:
+cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil:
     cdef const uint8_t* four = registers + 4 * group
     cdef uint32_t word = four[0] | <uint32_t>four[1] << 6 | <uint32_t>four[2] << 12 | <uint32_t>four[3] << 18
     memcpy(into, &word, 3)
@@ -158,7 +158,7 @@ cdef void write_dense(const uint8_t* registers, Vec[char]* into) noexcept nogil:
     cdef uint32_t i
     write_head(into, True)
     for i in range(<uint32_t>REGISTERS // 4):
-        registers_group(registers, i, into.data + SKETCH_HEAD + 3 * i)
+        hyperloglog_group(registers, i, into.data + SKETCH_HEAD + 3 * i)
     into.size = DENSE_BYTES
 
 
@@ -188,7 +188,7 @@ cdef bint write_sparse(const uint8_t* registers, Vec[char]* into) noexcept nogil
     return True
 
 
-cdef bint registers_write(const uint8_t* registers, Vec[char]* into) noexcept nogil:
+cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept nogil:
     if not into.reserve(DENSE_BYTES + 1):
         return False
     if not write_sparse(registers, into):

@@ -93,7 +93,7 @@ cdef bint drop(Vec[char]* words, Key word) noexcept nogil:
     return False
 
 
-cdef void put_once(Draft* d, Vec[char]* words, Key word) noexcept nogil:
+cdef void put_deduplicated(Draft* d, Vec[char]* words, Key word) noexcept nogil:
     drop(words, word)
     put(d, words, word)
 
@@ -145,7 +145,7 @@ cdef const char* set_password(Draft* d, Key rule) noexcept nogil:
         return NO_PASSWORD
     if d.passwords.size > MOST_PATTERNS:
         return TOO_MANY
-    put_once(d, &d.passwords, word)
+    put_deduplicated(d, &d.passwords, word)
     d.without_password = d.by_setting = False
     return NULL
 
@@ -161,7 +161,7 @@ cdef const char* add_pattern(Draft* d, Vec[char]* patterns, Key pattern, const c
         patterns.clear()
     if patterns.size > MOST_PATTERNS:
         return TOO_MANY
-    put_once(d, patterns, pattern)
+    put_deduplicated(d, patterns, pattern)
     return NULL
 
 

@@ -19,7 +19,7 @@ from tenure.adapters.dynamodb.upkeep import Upkeep
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure.coordinator.space import Space
+    from tenure.coordinator.adapter_store import Space
     from tenure.coordinator.store import Store
 
 __all__ = ["Application"]

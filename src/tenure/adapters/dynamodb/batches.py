@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.capacity import Bill, read_units
 from tenure.adapters.dynamodb.errors import invalid
-from tenure.adapters.dynamodb.expressions.places import project
+from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.items import checked_item
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.shapes import BatchGetItem, BatchWriteItem, KeysAndAttributes, WriteRequest
     from tenure.adapters.dynamodb.writes import ItemWrite
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = ["batch_get_item", "batch_write_item", "refuse_duplicates"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.records import Changed
     from tenure.adapters.dynamodb.schema import Index, Table
+    from tenure.adapters.dynamodb.stored_items import Changed
     from tenure.adapters.dynamodb.values import Item
 
 from tenure.adapters.dynamodb.values import item_size

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.adapters.dynamodb import old_parameters
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import conditions, parser, updates
-from tenure.adapters.dynamodb.expressions.places import Places
+from tenure.adapters.dynamodb.expressions.path_tree import Places
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.updates import Update
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tenure.adapters.dynamodb.expressions.conditions import Judge
-    from tenure.adapters.dynamodb.expressions.places import Branch
+    from tenure.adapters.dynamodb.expressions.path_tree import Branch
     from tenure.adapters.dynamodb.shapes import Conditional, GetItem, KeysAndAttributes, SingleWrite, UpdateItem
 
 __all__ = ["condition", "only_one_kind", "projection", "substitutions", "update", "wanted"]

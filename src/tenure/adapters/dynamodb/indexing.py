@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tenure.adapters.dynamodb import keys, values
-from tenure.adapters.dynamodb.records import PREFIX_BYTES
 from tenure.adapters.dynamodb.schema import few_at_a_time, prefix, save_table
+from tenure.adapters.dynamodb.stored_items import PREFIX_BYTES
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
-    from tenure.coordinator.space import Writer
+    from tenure.coordinator.adapter_store import Writer
 
 __all__ = ["STEP", "complete", "enter"]
 

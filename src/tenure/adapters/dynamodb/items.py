@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.capacity import Bill, read_units
 from tenure.adapters.dynamodb.errors import invalid
-from tenure.adapters.dynamodb.expressions.places import project
+from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size, settle_item
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import DeleteItem, GetItem, PutItem, SingleWrite, UpdateItem
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 

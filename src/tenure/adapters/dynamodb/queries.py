@@ -13,7 +13,7 @@ from tenure.adapters.dynamodb import clauses, keys, old_parameters, values
 from tenure.adapters.dynamodb.capacity import Bill, projected, read_units
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import conditions, parser
-from tenure.adapters.dynamodb.expressions.places import project
+from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read
 from tenure.adapters.dynamodb.ranges import Range, key_range, key_tests
 from tenure.adapters.dynamodb.schema import MISMATCH, find_table, prefix, table_name
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure.adapters.dynamodb.expressions.conditions import Judge
-    from tenure.adapters.dynamodb.expressions.places import Branch
+    from tenure.adapters.dynamodb.expressions.path_tree import Branch
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.schema import Index, Table
     from tenure.adapters.dynamodb.shapes import Query, Reading, Scan
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.space import Reader
+    from tenure.coordinator.adapter_store import Reader
 
 __all__ = ["query", "scan"]
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from tenure.adapters.dynamodb.schema import Stream, Table
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = ["Records", "Streams", "drop"]
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure.adapters.dynamodb.values import Item, Value
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = [
     "Index",

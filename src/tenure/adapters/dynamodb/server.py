@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping
 
-    from tenure.coordinator.space import Space
+    from tenure.coordinator.adapter_store import Space
     from tenure.coordinator.store import Store
 
 __all__ = ["Server", "serve"]

@@ -16,13 +16,13 @@ import msgspec
 
 from tenure import errors
 from tenure.adapters.dynamodb import backups, batches, items, queries, shapes, streams, tables, transactions
+from tenure.adapters.dynamodb.deduplication import Parts, answered_once, tokened_once
 from tenure.adapters.dynamodb.errors import ApiError
-from tenure.adapters.dynamodb.once import Parts, answered_once, tokened_once
 from tenure.adapters.dynamodb.operation import Circumstances, Read, Write
-from tenure.coordinator.space import StoreSpace
+from tenure.coordinator.adapter_store import StoreSpace
 
 if TYPE_CHECKING:
-    from tenure.coordinator.space import Space, Writer
+    from tenure.coordinator.adapter_store import Space, Writer
     from tenure.coordinator.store import Store
 
 __all__ = ["STREAMS", "TARGET", "Reply", "Service", "date", "refusal", "space_of"]

@@ -8,7 +8,7 @@ from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.batches import refuse_duplicates
 from tenure.adapters.dynamodb.capacity import Bill, read_units, write_units
 from tenure.adapters.dynamodb.errors import ApiError, invalid
-from tenure.adapters.dynamodb.expressions.places import project
+from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.items import checked_item
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import TransactGetItems, TransactWriteItem, TransactWriteItems
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = ["repeated", "transact_get_items", "transact_write_items"]
 

@@ -14,11 +14,11 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure.adapters.dynamodb import indexing, keys, retention, values
+from tenure.adapters.dynamodb.deduplication import old_answers
 from tenure.adapters.dynamodb.description import COUNTED, COUNTS
-from tenure.adapters.dynamodb.once import old_answers
-from tenure.adapters.dynamodb.records import Changed, replace
 from tenure.adapters.dynamodb.schema import DROPPED, TABLES, description, few_at_a_time, prefix, tables
 from tenure.adapters.dynamodb.service import date
+from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.config import Config
 from tenure.errors import InvalidArgument, StoreFull, TenureError
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure.adapters.dynamodb.schema import Table
-    from tenure.coordinator.space import Reader, Space, Writer
+    from tenure.coordinator.adapter_store import Reader, Space, Writer
 
 __all__ = ["Upkeep"]
 

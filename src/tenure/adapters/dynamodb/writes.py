@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from tenure.adapters.dynamodb import values
 from tenure.adapters.dynamodb.errors import condition_failed, invalid
-from tenure.adapters.dynamodb.records import Changed, replace
 from tenure.adapters.dynamodb.schema import find_table
+from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.updates import Update
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.space import Reader, Writer
+    from tenure.coordinator.adapter_store import Reader, Writer
 
 __all__ = ["Check", "Delete", "ItemWrite", "Pending", "Put", "UpdateWithin"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure._store.trial import StoreByHand
+from tenure._store.store_by_hand import StoreByHand
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from tenure._storage.directory import identity_of
 from tenure._storage.inspection import LogReader
 from tenure._storage.records import HardState
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import crc32c
 from tenure.engine import roster as rosters
 from tenure.errors import CorruptLog, OlderFormat, StorageError

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from tenure._raft.node import founding_entry
+from tenure._raft.membership_status import founding_payload
 from tenure.engine.first_store.commands import parse
 from tenure.engine.first_store.effects import entry as effects_entry
 from tenure.errors import StorageError
@@ -54,8 +54,7 @@ def with_founders(source: Source) -> Iterator[NewEntry]:
                 f"{source.folder}: its log does not begin as one of the first store", path=str(source.folder)
             )
         nonce = group_nonce(source.cluster_id)
-        first = founding_entry(one.term, nonce, source.roster.base_voters, source.roster.base_learners)
-        yield one.term, 1, first.data, FOUNDING
+        yield one.term, 1, founding_payload(nonce, source.roster.base_voters, source.roster.base_learners), FOUNDING
 
 
 def translated(entries: Iterable[NewEntry], store: FirstStore, version: int) -> Iterator[NewEntry]:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._storage.directory import DirectoryLock
-from tenure._storage.snapshot import SnapshotFolder
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure.engine import exchange
 from tenure.engine import roster as rosters

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.expressions import syntax
 from tenure.adapters.dynamodb.expressions.lexer import complaint
-from tenure.adapters.dynamodb.expressions.places import found, shown
+from tenure.adapters.dynamodb.expressions.path_tree import found, shown
 from tenure.adapters.dynamodb.expressions.syntax import Call, Path, Placeholder
 from tenure.adapters.dynamodb.values import KINDS, Item, Value, binary_size
 

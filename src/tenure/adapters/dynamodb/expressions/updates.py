@@ -13,7 +13,7 @@ from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.conditions import kind_of
 from tenure.adapters.dynamodb.expressions.lexer import complaint
-from tenure.adapters.dynamodb.expressions.places import Branch, Places, found, project
+from tenure.adapters.dynamodb.expressions.path_tree import Branch, Places, found, project
 from tenure.adapters.dynamodb.expressions.syntax import Call, Placeholder
 from tenure.adapters.dynamodb.values import Item, Value
 

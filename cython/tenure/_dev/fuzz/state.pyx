@@ -1,0 +1,179 @@
+"""Targets: what the store reads from the log and from dumps.
+
+`entry`    entries, each behind its size (2 bytes); the first byte says after how many of them the state goes through a dump. An
+           entry is checked before it is applied: one that is refused has changed nothing, and what is applied comes to the
+           same on two stores, one of which was loaded from the other's dump half way.
+`dump`     the bytes of a dump, with and without the digest that its contents have. It is refused, or what was loaded dumps to a
+           dump that loads to the same state, however it is cut.
+"""
+
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
+from libc.stdlib cimport free
+from libc.string cimport memcpy, memset
+
+from tenure._core.vec cimport Vec
+from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8, take16
+from tenure._store.dump cimport (
+    DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free,
+    load_new,
+)
+from tenure._store.effects cimport effects_check, state_digest
+from tenure._store.store cimport (
+    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_digest, store_new, store_release,
+)
+from tenure._store.versions cimport versions_tidy
+
+cdef enum:
+    DIGEST_BYTES = 8            # at the end of a dump
+
+
+cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept nogil:
+    cdef Dump* dump = dump_new(store.versions)
+    cdef int code = DUMP_MORE
+    if dump == NULL:
+        return b"memory ran out for a dump"
+    while code == DUMP_MORE:
+        code = dump_read(dump, out, goal)
+    dump_free(dump)
+    if code != DUMP_END:
+        return b"a store does not dump to its end"
+    return NULL
+
+
+cdef int load_all(Store* beside, const char* data, size_t size, uint32_t pieces, Load** loaded) noexcept nogil:
+    """0: at once; else the seed of the pieces' lengths. `loaded` is the caller's to free. DUMP_MORE: it is whole and sound."""
+    cdef size_t at = 0, piece
+    cdef int code = DUMP_MORE
+    cdef char* copy
+    loaded[0] = load_new(beside.versions)
+    if loaded[0] == NULL:
+        return DUMP_NO_MEMORY
+    while at < size and code == DUMP_MORE:
+        piece = size - at if pieces == 0 else min(size - at, <size_t> (1 + next_random(&pieces) % 40))
+        copy = exact_copy(data + at, piece)
+        if copy == NULL:
+            return DUMP_NO_MEMORY
+        code = load_feed(loaded[0], copy, piece)
+        free(copy)
+        at += piece
+    return load_end(loaded[0]) if code == DUMP_MORE else code
+
+
+cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
+    """`into` becomes what `store` is."""
+    cdef Vec[char] out
+    cdef Load* load = NULL
+    cdef const char* verdict
+    memset(&out, 0, sizeof(out))
+    verdict = dump_all(store, 100, &out)
+    if verdict == NULL and load_all(into, out.data, out.size, 3, &load) != DUMP_MORE:
+        verdict = b"the dump of a store does not load"
+    if verdict == NULL and (not load_adopt(load, into.versions) or store_digest(into) != store_digest(store)):
+        verdict = b"a store that adopted another's dump is not like it"
+    load_free(load)
+    out.release()
+    return verdict
+
+
+cdef const char* apply_both(
+        Store* one, Store* other, uint64_t index, const char* data, uint32_t size, uint64_t* accepted) noexcept nogil:
+    cdef char* copy = exact_copy(data, size)
+    cdef uint64_t before = store_digest(one)
+    cdef ApplyCode first, second
+    cdef const char* verdict = NULL
+    cdef bint known
+    if copy == NULL:
+        return NULL
+    known = effects_check(copy, size)
+    first = store_apply(one, index, 1, copy, size)
+    second = store_apply(other, index, 1, copy, size)
+    if first != second or (first == APPLIED and store_digest(one) != store_digest(other)):
+        verdict = b"two stores differ after the same entries"
+    elif first == APPLY_FULL:
+        verdict = b"memory ran out in a small entry"
+    elif not known and first == APPLIED:
+        verdict = b"an entry that is none was applied"
+    elif first != APPLIED and store_digest(one) != before:
+        verdict = b"an entry that was refused has changed what readers see"
+    accepted[0] += first == APPLIED
+    versions_tidy(one.versions, 100000)
+    versions_tidy(other.versions, 100000)
+    free(copy)
+    if verdict == NULL and first != APPLIED:
+        return REFUSED
+    return verdict
+
+
+cdef const char* REFUSED = b"refused"       # the member would stop: nothing follows
+
+
+cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
+    cdef Cursor cursor
+    cdef Store* one = store_new(0)
+    cdef Store* other = store_new(0)
+    cdef const char* verdict = NULL
+    cdef uint8_t until_dump
+    cdef uint64_t index = 0
+    cdef uint32_t length
+    cursor.at = data
+    cursor.end = data + size
+    until_dump = take8(&cursor)
+    while one != NULL and other != NULL and verdict == NULL and left(&cursor) >= 2:
+        length = take16(&cursor)
+        length = <uint32_t> min(<size_t> length, left(&cursor))
+        if until_dump == 0:
+            verdict = through_a_dump(one, other)
+        until_dump -= 1
+        index += 1
+        if verdict == NULL:
+            verdict = apply_both(one, other, index, cursor.at, length, accepted)
+        cursor.at += length
+    if one != NULL and other != NULL and verdict == NULL:
+        verdict = through_a_dump(one, other)
+    store_release(one)
+    store_release(other)
+    if verdict == REFUSED:
+        return NULL
+    return verdict
+
+
+# ---- dumps
+
+cdef const char* judge_dump(Store* beside, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
+    """`digest`: that of what was loaded, whatever the dump says of it."""
+    cdef Load* whole = NULL
+    cdef Load* cut = NULL
+    cdef int first = load_all(beside, data, size, 0, &whole)
+    cdef int second = load_all(beside, data, size, 5, &cut)
+    cdef const char* verdict = NULL
+    if first == DUMP_NO_MEMORY or second == DUMP_NO_MEMORY:
+        verdict = b"a small dump asked for too much memory"
+    elif first != second:
+        verdict = b"a dump is judged by how it is cut"
+    elif first == DUMP_MORE and state_digest(&whole.head.versions.head) != state_digest(&cut.head.versions.head):
+        verdict = b"a dump is loaded by how it is cut"
+    digest[0] = state_digest(&whole.head.versions.head) if whole != NULL else 0
+    if verdict == NULL and first == DUMP_MORE:
+        accepted[0] += 1
+        if not load_adopt(whole, beside.versions):
+            verdict = b"memory ran out for a small state"
+        else:
+            verdict = through_a_dump(beside, beside)
+    load_free(whole)
+    load_free(cut)
+    return verdict
+
+
+cdef const char* fuzz_dump(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
+    cdef Store* beside = store_new(0)
+    cdef char* copy = exact_copy(data, size)
+    cdef uint64_t digest = 0
+    cdef const char* verdict = NULL
+    if beside != NULL and copy != NULL:
+        verdict = judge_dump(beside, copy, size, &digest, accepted)
+        if verdict == NULL and size > DIGEST_BYTES:
+            memcpy(copy + size - DIGEST_BYTES, &digest, DIGEST_BYTES)
+            verdict = judge_dump(beside, copy, size, &digest, accepted)
+    free(copy)
+    store_release(beside)
+    return verdict

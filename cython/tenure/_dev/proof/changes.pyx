@@ -1,0 +1,148 @@
+"""What an operator does to the membership: adds spare processes as learners or voters, promotes, demotes, removes, alone or
+several at once by a joint configuration, left automatically or by another order. Voters are never fewer than the profile says.
+
+A process that was removed goes on, as a removed member's may; it may be added again, with the log that it has.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t, uint8_t
+from libc.string cimport memset
+
+from tenure._dev.proof.disk cimport disk_is_blank
+from tenure._dev.proof.host cimport host_after_input, host_reading
+from tenure._dev.proof.raft.changer cimport ids_contain
+from tenure._dev.proof.raft.membership_status cimport raft_is_blank, raft_refusal
+from tenure._dev.proof.raft.progress cimport progress_of
+from tenure._dev.proof.raft.raft cimport raft_last_index, raft_propose_conf_change
+from tenure._dev.proof.raft.types cimport (
+    CHANGE_ADD_LEARNER,
+    CHANGE_ADD_VOTER,
+    CHANGE_REMOVE,
+    OK,
+    REFUSED_LOST_DISK,
+    TRANSITION_AUTO,
+    TRANSITION_EXPLICIT,
+    TRANSITION_IMPLICIT,
+    ConfChange,
+    Configuration,
+)
+from tenure._dev.proof.world cimport FAULT_CHANGE, INPUT_CHANGE, Fault, Member, World, random_below, world_input
+
+
+cdef int64_t packed(int kind, uint64_t id) noexcept nogil:
+    return <int64_t>(((kind + 1) << 4) | <int>id)
+
+
+cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
+    """Something that can be done to this process; 0 = nothing. `voters` counts who would be left."""
+    cdef uint64_t* chance = &w.faults_chance
+    cdef bint votes = ids_contain(c.voters, c.voters_count, id)
+    cdef bint learns = ids_contain(c.learners, c.learners_count, id)
+    cdef int64_t draw = random_below(chance, 4)
+    if votes:
+        if voters[0] <= w.profile.least_voters:
+            return 0
+        voters[0] -= 1
+        return packed(CHANGE_ADD_LEARNER if draw == 0 else CHANGE_REMOVE, id)
+    if learns and draw == 0:
+        return packed(CHANGE_REMOVE, id)
+    if w.profile.founding and (w.members[id - 1].wiped or not learns):
+        return 0 if w.members[id - 1].wiped else packed(CHANGE_ADD_LEARNER, id)     # an id is not used again; learn first
+    if learns or draw < 2:
+        voters[0] += 1
+        return packed(CHANGE_ADD_VOTER, id)
+    return packed(CHANGE_ADD_LEARNER, id)
+
+
+cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
+    cdef uint64_t* chance = &w.faults_chance
+    cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
+    cdef int64_t change
+    cdef uint64_t id, first = <uint64_t>random_below(chance, w.count)
+    fault.direction = TRANSITION_AUTO
+    if c.outgoing_count:
+        return True     # out of the joint configuration; refused where that happens by itself
+    if one_is_lost(w, c):
+        return False    # every other voter is needed until it is replaced
+    if random_below(chance, 100) < w.profile.joint_percent:
+        wanted = 1 + <int32_t>random_below(chance, 3)
+        fault.direction = TRANSITION_IMPLICIT if random_below(chance, 2) else TRANSITION_EXPLICIT
+    for i in range(w.count):
+        id = (first + <uint64_t>i) % <uint64_t>w.count + 1
+        change = one_change(w, c, id, &voters)
+        if change != 0:
+            fault.value |= change << (8 * taken)
+            taken += 1
+            if taken == wanted:
+                break
+    return taken > 0
+
+
+cdef bint one_is_lost(const World* w, const Configuration* c) noexcept nogil:
+    cdef int32_t i
+    for i in range(c.voters_count):
+        if w.profile.founding and disk_is_blank(&w.members[c.voters[i] - 1]):
+            return True
+    return False
+
+
+cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noexcept nogil:
+    cdef const Configuration* c
+    if not w.profile.founding or m.wiped:
+        return False
+    if w.max_applied == 0:      # nothing was founded yet
+        if w.founder_lost_disk or m.at >= w.profile.members:
+            return False
+        w.founder_lost_disk = True
+        return True
+    if leader == NULL or leader.raft.configuration_index < w.max_changed:
+        return False
+    if leader.raft.pending_change_index > leader.raft.log.applied:
+        return False    # a change on its way may need this very member
+    c = &leader.raft.configuration
+    if c.outgoing_count or c.voters_count < 3 or one_is_lost(w, c):
+        return False
+    return ids_contain(c.voters, c.voters_count, m.id)
+
+
+cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil:
+    cdef const Configuration* c = &leader.raft.configuration
+    cdef uint64_t lost = 0, id
+    cdef int32_t i
+    fault.kind = FAULT_CHANGE
+    fault.direction = TRANSITION_AUTO
+    for i in range(c.voters_count):
+        if raft_refusal(leader.raft, c.voters[i]) == REFUSED_LOST_DISK:
+            lost = c.voters[i]
+    if lost == 0 or c.outgoing_count:
+        return False
+    for i in range(c.learners_count):
+        id = c.learners[i]
+        if not w.members[id - 1].wiped and progress_of(leader.raft, id).match + 100 > raft_last_index(leader.raft):
+            fault.value = packed(CHANGE_ADD_VOTER, id) | packed(CHANGE_REMOVE, lost) << 8
+            return True
+    if c.learners_count:
+        return False    # it has not caught up
+    for i in range(w.count):
+        if not w.members[i].wiped and w.members[i].alive and raft_is_blank(w.members[i].raft):
+            fault.value = packed(CHANGE_ADD_LEARNER, <uint64_t>i + 1)
+            return not ids_contain(c.voters, c.voters_count, <uint64_t>i + 1)
+    return False
+
+
+cdef void changes_propose(World* w, Member* m, const Fault* fault) noexcept nogil:
+    cdef ConfChange change
+    cdef int64_t left = fault.value
+    cdef uint64_t index = 0
+    cdef int32_t refused = OK
+    if not m.alive or m.paused:
+        return
+    memset(&change, 0, sizeof(change))
+    change.transition = <uint8_t>fault.direction
+    while left != 0:
+        change.changes[change.count].id = <uint64_t>(left & 15)
+        change.changes[change.count].kind = <uint8_t>(((left >> 4) & 15) - 1)
+        change.count += 1
+        left >>= 8
+    world_input(w, INPUT_CHANGE, m, fault.value, fault.direction)
+    raft_propose_conf_change(m.raft, &change, host_reading(w, m), &index, &refused)
+    host_after_input(w, m)

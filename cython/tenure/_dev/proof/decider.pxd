@@ -1,0 +1,38 @@
+"""A simulated member whose leader decides: the real store and the real evaluator, in the place of the registers.
+
+Each write is an atomic write of commands of several types that say the same of one key: the number that the clients' history
+knows stands in a string, a hash and a sorted set, and is appended to a list, a set and a stream. A reader looks at several of
+them: an atomic write is seen as a whole or not at all.
+"""
+
+from libc.stdint cimport int64_t, uint8_t, uint64_t
+
+from tenure._core.blob cimport Blob
+from tenure._dev.proof.raft.types cimport Entry, ReadState
+from tenure._dev.proof.world cimport Member, World
+from tenure._host.waiter cimport Caller
+from tenure._store.journal cimport Journal
+from tenure._store.store cimport Store
+
+# An empty store, for a process that starts. False without memory.
+cdef bint decider_begin(World* w, Member* m) noexcept nogil
+# Before the core of a process that ends is gone: nobody knows what becomes of what its clients have asked.
+cdef void decider_end(World* w, Member* m) noexcept nogil
+
+cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attempt, int64_t now_ns) noexcept nogil
+# A request of somebody who is no client of the simulated world; takes it over.
+cdef void decider_ask(World* w, Member* m, Blob* request, const Caller* caller, int64_t now_ns) noexcept nogil
+cdef const Store* decider_store(const Member* m) noexcept nogil
+cdef const Journal* decider_journal(const Member* m) noexcept nogil     # of what it has applied
+cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil         # False: the member fails
+# After the core has heard what was applied, and at the end of each pass.
+cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil
+cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil
+cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil    # False: it was somebody else's
+
+# The number of a key in the committed state.
+cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil
+# How many keys it has of those that live for up to a minute.
+cdef uint64_t decider_passing(const Member* m) noexcept nogil
+cdef Blob* decider_dump(World* w, Member* m) noexcept nogil
+cdef bint decider_load(World* w, Member* m, Blob* data) noexcept nogil

@@ -1,0 +1,276 @@
+"""See `observers.pxd`."""
+
+from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memcpy, memset
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.crc32c cimport crc32c
+from tenure._core.vec cimport Vec
+from tenure._dev.proof.decider cimport decider_ask, decider_journal, decider_store
+from tenure._dev.proof.monitor cimport violate
+from tenure._dev.proof.stage cimport OUTCOME_OK
+from tenure._dev.proof.world cimport (
+    COUNT_LOCKS, COUNT_MOVED, COUNT_WATCHED, HOLDERS, VIOLATION_BANK, VIOLATION_LOCK, VIOLATION_WATCHER, WATCHERS, Holder,
+    Watcher, count, random_below, random_next,
+)
+from tenure._host.waiter cimport CLAIM_TAKEN, Caller, Completion
+from tenure._store.codec cimport Reader, put_bytes, put_number, take_number
+from tenure._store.effects cimport key_find
+from tenure._store.elements cimport value_bytes
+from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
+from tenure._store.locks cimport LOCK_GIVE_BACK, LOCK_TAKE
+from tenure._store.machine cimport LANGUAGE_LOCK, LANGUAGE_TRANSACTION
+from tenure._store.node cimport Item, Key, Root
+from tenure._store.store cimport Store
+from tenure._store.transaction cimport ANSWER_DONE
+from tenure._store.versions cimport versions_pin, versions_unpin
+
+import tenure._store.locks  # no-cython-lint: the store knows them then
+import tenure._store.transaction  # no-cython-lint
+
+cdef enum:
+    REST = 0                    # what a holder is doing, or what it asks for
+    HOLDS = 4
+    FOR_EVER_MS = 0x10000000000000
+    PATIENCE_MS = 300
+    MOST_HELD_NS = 20000000
+    MOST_AT_ONCE = 64           # records that a watcher reads in a step
+    BANK = 2                    # its database
+    ACCOUNTS = 6
+    BALANCE = 1000              # of each in the beginning
+    NOBODY = -1                 # in the place of a holder: a teller asks
+
+cdef int64_t ABSENT = INT64_MIN
+
+cdef struct Asked:
+    Completion completion       # first: what comes to it comes to this
+    World* world
+    const Member* member
+    int32_t holder
+
+
+# -------------------------------------------------------------------------------------------------------------- holders
+
+cdef void has_it(World* w, const Member* m, int32_t at, uint64_t token) noexcept nogil:
+    cdef Holder* mine = &w.holders[at]
+    cdef int32_t i
+    for i in range(<int>HOLDERS):
+        if i != at and w.holders[i].does == HOLDS:
+            violate(w, VIOLATION_LOCK, m, 0, token, w.holders[i].token)
+    if token == w.highest_token or (token < w.highest_token and mine.wanted_ns > w.highest_told_ns):
+        violate(w, VIOLATION_LOCK, m, 0, token, w.highest_token)
+    if token > w.highest_token:
+        w.highest_token = token
+        w.highest_told_ns = w.now_ns
+    count(w, COUNT_LOCKS)
+    mine.does = HOLDS
+    mine.token = token
+    mine.until_ns = w.now_ns + random_below(&w.observers_chance, MOST_HELD_NS)
+
+
+cdef void answered(
+        Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    cdef Asked* a = <Asked*>completion
+    cdef Holder* mine
+    cdef Reader r
+    cdef uint64_t token
+    if a.holder == NOBODY:
+        if code == OUTCOME_OK and value != NULL and value.size and value.bytes()[0] == ANSWER_DONE:
+            count(a.world, COUNT_MOVED)
+        blob_release(value)
+        free(a)
+        return
+    mine = &a.world.holders[a.holder]
+    mine.asks = False
+    if code == OUTCOME_OK and value != NULL:        # else it asks again: the same of the same holder does no harm
+        r.at = value.bytes()
+        r.end = r.at + value.size
+        r.bad = False
+        token = take_number(&r)
+        if mine.does == LOCK_TAKE and token:
+            has_it(a.world, a.member, a.holder, token)
+        else:
+            mine.does = REST
+    blob_release(value)
+    free(a)
+
+
+cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns) noexcept nogil:
+    """Takes the request over; null: there was no memory for it."""
+    cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
+    cdef Caller caller
+    if a == NULL or request == NULL:
+        w.no_memory = True
+        blob_release(request)
+        free(a)
+        return
+    a.completion.done = answered
+    a.completion.claim = CLAIM_TAKEN
+    a.world = w
+    a.member = m
+    a.holder = holder
+    caller.waiter = NULL
+    caller.completion = &a.completion
+    decider_ask(w, m, request, &caller, now_ns)
+
+
+cdef Blob* lock_request(const Holder* mine) noexcept nogil:
+    cdef Vec[char] out
+    cdef Blob* request = NULL
+    cdef Key name
+    name.bytes = b"one"
+    name.size = 3
+    memset(&out, 0, sizeof(out))
+    if out.reserve(128):
+        put_number(&out, LANGUAGE_LOCK)
+        put_number(&out, <uint64_t>mine.does)
+        put_bytes(&out, name)
+        put_number(&out, mine.name)
+        put_number(&out, FOR_EVER_MS)
+        put_number(&out, PATIENCE_MS)
+        request = blob_new(out.data, <uint32_t>out.size)
+    out.release()
+    return request
+
+
+cdef void holder_step(World* w, Member* m, int32_t at, int64_t now_ns) noexcept nogil:
+    cdef Holder* mine = &w.holders[at]
+    if mine.asks:
+        return
+    if mine.does == REST and random_below(&w.observers_chance, 3) == 0:
+        mine.does = LOCK_TAKE
+        mine.name = random_next(&w.observers_chance) | 1
+        mine.wanted_ns = w.now_ns
+    if mine.does == HOLDS and w.now_ns >= mine.until_ns:
+        mine.does = LOCK_GIVE_BACK
+    if mine.does == LOCK_TAKE or mine.does == LOCK_GIVE_BACK:
+        mine.asks = True
+        ask(w, m, at, lock_request(mine), now_ns)
+
+
+# ------------------------------------------------------------------------------------------------------------- watchers
+
+cdef void told(World* w, const Member* m, const Record* record) noexcept nogil:
+    """Versions are the same everywhere: what one watcher was told behind a version all others are told there."""
+    cdef uint64_t said = <uint64_t>crc32c(0, record.entry.data, record.size) << 32 | <uint64_t>(record.behind - record.before)
+    while w.told.size <= record.before:
+        if not w.told.push(0):
+            w.no_memory = True
+            return
+    if w.told.data[record.before] == 0:
+        w.told.data[record.before] = said
+    elif w.told.data[record.before] != said:
+        violate(w, VIOLATION_WATCHER, m, 0, record.before, record.behind)
+    count(w, COUNT_WATCHED)
+
+
+cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
+    cdef const Journal* journal = decider_journal(m)
+    cdef JournalCode code = JOURNAL_READ
+    cdef Record record
+    memset(&record, 0, sizeof(record))
+    if mine.member != m.id or mine.incarnation != m.incarnation:
+        mine.member = m.id
+        mine.follows = False
+        mine.incarnation = m.incarnation
+        mine.at = journal.oldest.load(memory_order_relaxed)     # relaxed: one thread
+    for _ in range(<int>MOST_AT_ONCE):
+        code = journal_read(journal, mine.at, False, &record)
+        if code != JOURNAL_READ:
+            break
+        mine.at = record.next
+        if record.behind <= mine.version:
+            continue                    # told at another member
+        if record.before != mine.version and (mine.follows or record.before < mine.version):
+            violate(w, VIOLATION_WATCHER, m, 0, record.before, mine.version)
+        mine.follows = True             # what was not known here any more was left out by name
+        told(w, m, &record)
+        mine.version = record.behind
+    if code == JOURNAL_GONE:
+        mine.member = 0                 # the state was replaced by a snapshot: begin anew
+    record.entry.release()
+
+
+# ------------------------------------------------------------------------------------------------------------ the bank
+
+cdef Key account(int32_t number, char* name) noexcept nogil:
+    cdef Key key
+    name[0] = c"a"
+    name[1] = <char>(c"0" + number)
+    key.bytes = name
+    key.size = 2
+    return key
+
+
+cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcept nogil:
+    """A transaction over what this state says. Null without memory."""
+    cdef int32_t both[2]            # from, to
+    cdef int64_t amount = 1 + random_below(&w.observers_chance, 100), balance
+    cdef Vec[char] out
+    cdef Blob* request = NULL
+    cdef char name[2]
+    cdef Key value
+    cdef int32_t i
+    memset(&out, 0, sizeof(out))
+    value.bytes = <const char*>&balance
+    value.size = sizeof(balance)
+    both[0] = <int32_t>random_below(&w.observers_chance, ACCOUNTS)
+    both[1] = <int32_t>((both[0] + 1 + random_below(&w.observers_chance, ACCOUNTS - 1)) % ACCOUNTS)
+    if out.reserve(256):
+        put_number(&out, LANGUAGE_TRANSACTION)
+        put_number(&out, BANK)
+        put_number(&out, root.version)
+        put_number(&out, 2)         # keys that were read
+        for i in range(2):
+            put_bytes(&out, account(both[i], name))
+            put_number(&out, balances[both[i]] != ABSENT)
+        put_number(&out, 0)         # ranges
+        put_number(&out, 2)         # writes
+        for i in range(2):
+            balance = BALANCE if balances[both[i]] == ABSENT else balances[both[i]]
+            balance += amount if i else -amount
+            put_bytes(&out, account(both[i], name))
+            put_number(&out, 1)
+            put_bytes(&out, value)
+            put_number(&out, 0)     # for ever
+        request = blob_new(out.data, <uint32_t>out.size)
+    out.release()
+    return request
+
+
+cdef void teller_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
+    """Looks at the bank as this member has it, and asks it to carry out what was decided at another."""
+    cdef const Store* store = decider_store(m)
+    cdef const char* base = store.versions.base
+    cdef Blob* request = w.transfer
+    cdef int32_t slot, i
+    cdef const Root* root = versions_pin(store.versions, &slot)
+    cdef const Item* item
+    cdef int64_t balances[ACCOUNTS]
+    cdef int64_t total = 0
+    cdef char name[2]
+    for i in range(<int>ACCOUNTS):
+        balances[i] = ABSENT
+        item = key_find(base, root, BANK, account(i, name))
+        if item != NULL:
+            memcpy(&balances[i], value_bytes(base, item).bytes, sizeof(int64_t))
+        total += BALANCE if item == NULL else balances[i]
+    if total != ACCOUNTS * BALANCE:
+        violate(w, VIOLATION_BANK, m, 0, <uint64_t>total, root.version)
+    w.transfer = transfer(w, root, balances) if request == NULL else NULL
+    versions_unpin(store.versions, slot)
+    if request != NULL:
+        ask(w, m, NOBODY, request, now_ns)
+
+
+cdef void observers_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
+    cdef int32_t i
+    if random_below(&w.observers_chance, 2) == 0:
+        holder_step(w, m, <int32_t>random_below(&w.observers_chance, HOLDERS), now_ns)
+    if random_below(&w.observers_chance, 3) == 0:
+        teller_step(w, m, now_ns)
+    for i in range(<int>WATCHERS):
+        if w.watchers[i].member == m.id or random_below(&w.observers_chance, 100) == 0:
+            watcher_step(w, m, &w.watchers[i])

@@ -1,0 +1,154 @@
+"""See `stage.pxd`. What the host's member does for an evaluator, over the proof build of the core."""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.string cimport memset
+
+from tenure._core.blob cimport blob_release
+from tenure._core.lease cimport lease_valid
+from tenure._dev.proof.raft.group_time cimport raft_tell_wall
+from tenure._dev.proof.raft.raft cimport raft_fail, raft_propose, raft_read_index
+from tenure._dev.proof.raft.types cimport ERR_MEMORY, OK
+from tenure._dev.proof.wall_clocks cimport wall_clock
+from tenure._dev.proof.world cimport clock_now
+from tenure._host.waiter cimport caller_answer
+
+cdef extern from "tenure/_dev/proof/stage.hpp" namespace "tenure" nogil:
+    cdef struct StageClock:
+        int64_t now_ns
+        int64_t step_ns
+    StageClock stage_clock
+
+
+cdef int64_t clock_monotonic_ns() noexcept nogil:
+    stage_clock.now_ns += stage_clock.step_ns
+    return stage_clock.now_ns
+
+
+cdef int64_t clock_monotonic_coarse_ns() noexcept nogil:
+    return stage_clock.now_ns
+
+
+cdef int64_t fence(Played* lease, World* applied) noexcept nogil:
+    return 0 if lease_valid(lease.lease, clock_now(applied, lease)) else -1
+
+
+cdef void stage_set(Member* m, int64_t step_ns) noexcept nogil:
+    m.raft = m.lease.raft
+    stage_clock.now_ns = m.applied.now_ns
+    stage_clock.step_ns = step_ns
+    if m.raft != NULL:
+        raft_tell_wall(m.raft, wall_clock(m.applied, m.lease), clock_now(m.applied, m.lease))
+
+
+# ------------------------------------------------------------------------------------------------------------ the member
+
+cdef void answer(Member* m, const Caller* caller, int32_t code) noexcept nogil:
+    caller_answer(caller, code, 0, m.raft.term, m.raft.lead, NULL)
+
+
+cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil:
+    cdef Expected one
+    cdef uint64_t first = 0
+    cdef size_t i
+    cdef int code = ERR_MEMORY
+    if m.proposals.reserve(m.proposals.size + count):
+        code = raft_propose(m.raft, payloads, count, now_ns, &first)
+    one.term = m.raft.term
+    one.confirmed = False
+    one.code = OK
+    for i in range(count):
+        blob_release(payloads[i])
+        if code != OK:
+            answer(m, &callers[i], code)
+            continue
+        one.index = first + i
+        one.caller = callers[i]
+        m.proposals.push(one)
+
+
+cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil:
+    cdef Expected one
+    cdef int code
+    m.applied.next_read_id += 1
+    one.index = m.applied.next_read_id
+    one.term = m.raft.term
+    one.confirmed = False
+    one.code = OK
+    one.caller = caller[0]
+    code = raft_read_index(m.raft, one.index, now_ns)
+    if code != OK or not m.reads.push(one):
+        answer(m, caller, code if code != OK else ERR_MEMORY)
+
+
+cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
+    raft_fail(m.raft, code)
+
+
+# -------------------------------------------------------------------------------------------------------------- outcomes
+
+cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil:
+    """Terms never fall along a log: behind the first entry of a term no older one is committed."""
+    cdef Expected one
+    cdef size_t i, kept = 0
+    for i in range(m.proposals.size):
+        one = m.proposals.data[i]
+        if one.index > entry.index and one.term >= entry.term:
+            m.proposals.data[kept] = one
+            kept += 1
+            continue
+        one.code = <int32_t>OUTCOME_OK if one.index == entry.index and one.term == entry.term else <int32_t>OUTCOME_LOST
+        if not m.due.push(one):
+            answer(m, &one.caller, OUTCOME_UNKNOWN)
+    m.proposals.size = kept
+
+
+cdef void stage_answer(Member* m) noexcept nogil:
+    cdef Expected one
+    cdef size_t i = 0, kept = 0
+    while i < m.due.size:
+        one = m.due.data[i]
+        i += 1
+        caller_answer(&one.caller, one.code, one.index, one.term, m.raft.lead, NULL)
+    m.due.clear()
+    i = 0
+    while i < m.reads.size:                 # an answer may bring new ones
+        one = m.reads.data[i]
+        i += 1
+        if one.confirmed and one.index <= m.raft.log.applied:
+            caller_answer(&one.caller, OUTCOME_OK, m.raft.log.applied, m.raft.term, m.raft.lead, NULL)
+        else:
+            m.reads.data[kept] = one
+            kept += 1
+    m.reads.size = kept
+
+
+cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil:
+    cdef Expected* one
+    cdef Caller caller
+    cdef size_t i
+    for i in range(m.reads.size):
+        one = &m.reads.data[i]
+        if one.confirmed or one.index != state.read_id:
+            continue
+        if state.code == OK:
+            one.confirmed = True
+            one.index = state.index
+            return True
+        caller = one.caller
+        m.reads.remove(i)
+        answer(m, &caller, state.code)
+        return True
+    return False
+
+
+cdef void stage_forget(Member* m) noexcept nogil:
+    cdef Vec[Expected] lists[3]
+    cdef size_t i, k
+    lists[0], lists[1], lists[2] = m.proposals, m.reads, m.due
+    memset(&m.proposals, 0, sizeof(m.proposals))
+    memset(&m.reads, 0, sizeof(m.reads))
+    memset(&m.due, 0, sizeof(m.due))
+    for i in range(3):
+        for k in range(lists[i].size):
+            answer(m, &lists[i].data[k].caller, OUTCOME_UNKNOWN)
+        lists[i].release()

@@ -1,0 +1,56 @@
+"""See `wall_clocks.pxd`.
+
+A wall clock is true time, a small difference between machines, and a step that stands until the next one. The group's time must
+pass like true time under every leader: as fast as clocks may be off, and behind by what a message may be old when its receiver
+becomes leader.
+"""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._dev.proof.monitor cimport violate
+from tenure._dev.proof.raft.group_time cimport raft_knows_time, raft_restore_time, raft_time_ns
+from tenure._dev.proof.world cimport (
+    STREAM_WALL_CLOCKS, VIOLATION_TIME, random_below, random_between, stream_of,
+)
+
+cdef enum:
+    SKEW_NS = 70000000          # of the wall clocks of two machines
+    SLACK_NS = 3000000000       # for leaders that were heard of some time ago
+
+
+cdef int64_t wall_clock(World* w, Member* m) noexcept nogil:
+    if w.profile.wall_step_every_ns != 0 and w.now_ns >= m.wall_step_at_ns:
+        if m.wall_chance == 0:
+            m.wall_chance = stream_of(w, STREAM_WALL_CLOCKS, m.id) | 1
+        else:
+            m.wall_step_ns = random_between(&m.wall_chance, -w.profile.wall_step_max_ns, w.profile.wall_step_max_ns)
+        m.wall_step_at_ns = w.now_ns + random_below(&m.wall_chance, 2 * w.profile.wall_step_every_ns)
+    return w.profile.began_ns + w.now_ns + SKEW_NS * m.at + m.wall_step_ns
+
+
+cdef void judge_time(World* w, const Member* m, int64_t now_ns) noexcept nogil:
+    cdef int64_t time_ns = raft_time_ns(m.raft, now_ns), true_ns, passed_ns, off_ns
+    if time_ns == 0 or w.profile.wall_step_every_ns == 0:
+        return
+    if w.time_seen_ns != 0:
+        true_ns = w.now_ns - w.time_seen_true_ns
+        passed_ns = time_ns - w.time_seen_ns
+        off_ns = SLACK_NS + true_ns // 1000000 * w.profile.clock_rate_max_ppm
+        if not true_ns - off_ns <= passed_ns <= true_ns + off_ns:
+            violate(w, VIOLATION_TIME, m, 0, <uint64_t>passed_ns, <uint64_t>true_ns)
+            w.time_seen_ns = time_ns
+            w.time_seen_true_ns = w.now_ns
+        return                  # against the first reading, so that small errors add up
+    w.time_seen_ns = time_ns
+    w.time_seen_true_ns = w.now_ns
+
+
+cdef void note_time(Member* m) noexcept nogil:
+    if raft_knows_time(m.raft):
+        m.time_noted = True
+        m.time_ahead_ns = m.raft.time.ahead_ns
+
+
+cdef void recall_time(Member* m) noexcept nogil:
+    if m.time_noted:
+        raft_restore_time(m.raft, m.time_ahead_ns)

@@ -1,0 +1,111 @@
+"""Who belongs to a host's further groups: everybody who belongs to its own one.
+
+People, and the rules for lost disks, change the host's own group. The leader of another group brings its configuration into
+line with that, one committed change after the other:
+
+    somebody is new there:       he is a learner here
+    all to be voters caught up:  every other difference at once, through a joint configuration
+
+Each group changes by its own log alone, so this decides nothing about safety. A host that was away may still have an old
+configuration of its own group, and would undo what others did; so it must have heard of a leader there, and a difference must
+have lasted for SETTLE_NS.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.string cimport memcmp, memset
+
+from tenure._host.member cimport Member
+from tenure._raft.changer cimport ids_contain, is_tracked
+from tenure._raft.raft cimport raft_last_index, raft_propose_conf_change
+from tenure._raft.state cimport Progress
+from tenure._raft.types cimport (
+    CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, LEADER, MAX_CHANGES, NO_MEMBER, OK, TRANSITION_AUTO, ConfChange,
+    Configuration,
+)
+
+cdef enum:
+    SETTLE_NS = 500000000
+    CLOSE_ENTRIES = 1000        # a learner is close enough to vote when it lacks at most so many
+
+
+cdef bint is_settled(const Configuration* c) noexcept nogil:
+    return c.voters_count != 0 and c.outgoing_count == 0
+
+
+cdef bint is_aligned(const Configuration* c, const Configuration* to) noexcept nogil:
+    return (
+        c.voters_count == to.voters_count and c.learners_count == to.learners_count
+        and memcmp(c.voters, to.voters, 8 * <size_t>to.voters_count) == 0
+        and memcmp(c.learners, to.learners, 8 * <size_t>to.learners_count) == 0)
+
+
+cdef bint add(ConfChange* change, int kind, uint64_t id) noexcept nogil:
+    if change.count == MAX_CHANGES:
+        return False
+    change.changes[change.count].kind = <unsigned char>kind
+    change.changes[change.count].id = id
+    change.count += 1
+    return True
+
+
+cdef bint has_caught_up(const Member* m, uint64_t id) noexcept nogil:
+    cdef const Progress* p
+    cdef size_t i
+    for i in range(m.raft.progress.size):
+        p = &m.raft.progress.data[i]
+        if p.id == id:
+            return p.match != 0 and raft_last_index(m.raft) - p.match <= CLOSE_ENTRIES
+    return False
+
+
+cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, ConfChange* change) noexcept nogil:
+    """The first of `ids` that is nobody here yet becomes a learner. False: all are known."""
+    cdef int32_t i
+    for i in range(count):
+        if not is_tracked(c, ids[i]):
+            change.is_v1 = True
+            return add(change, CHANGE_ADD_LEARNER, ids[i])
+    return False
+
+
+cdef void all_differences(const Member* m, const Configuration* to, ConfChange* change) noexcept nogil:
+    """None while somebody who is to vote lacks too much."""
+    cdef const Configuration* c = &m.raft.configuration
+    cdef int32_t i
+    for i in range(to.voters_count):
+        if not ids_contain(c.voters, c.voters_count, to.voters[i]):
+            if not has_caught_up(m, to.voters[i]):
+                change.count = 0
+                return
+            add(change, CHANGE_ADD_VOTER, to.voters[i])
+    for i in range(to.learners_count):
+        if not ids_contain(c.learners, c.learners_count, to.learners[i]):
+            add(change, CHANGE_ADD_LEARNER, to.learners[i])
+    for i in range(c.voters_count):
+        if not is_tracked(to, c.voters[i]):
+            add(change, CHANGE_REMOVE, c.voters[i])
+    for i in range(c.learners_count):
+        if not is_tracked(to, c.learners[i]):
+            add(change, CHANGE_REMOVE, c.learners[i])
+    change.is_v1 = change.count == 1
+
+
+cdef void group_sync_tick(Member* m, const Member* own, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    cdef const Configuration* c = &m.raft.configuration
+    cdef const Configuration* to = &own.raft.configuration
+    cdef ConfChange change
+    cdef uint64_t index
+    cdef int32_t refused
+    if m.raft.role != LEADER or is_aligned(c, to) or own.raft.lead == NO_MEMBER or not is_settled(to):
+        m.differs_ns = 0
+        return
+    if m.differs_ns == 0:
+        m.differs_ns = monotonic_ns
+    if monotonic_ns - m.differs_ns < SETTLE_NS or not is_settled(c) or m.raft.pending_change_index > m.raft.log.applied:
+        return
+    memset(&change, 0, sizeof(change))
+    change.transition = TRANSITION_AUTO
+    if not newcomer(c, to.voters, to.voters_count, &change) and not newcomer(c, to.learners, to.learners_count, &change):
+        all_differences(m, to, &change)
+    if change.count != 0 and raft_propose_conf_change(m.raft, &change, now_ns, &index, &refused) == OK:
+        m.differs_ns = monotonic_ns     # the next step when this one has been applied

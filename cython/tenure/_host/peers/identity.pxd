@@ -1,0 +1,37 @@
+"""Who this host is, and how that changes while it runs. The loop's thread; owns nothing that it points to."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._host.member cimport Member
+from tenure._host.peers.links cimport PeerLinks
+from tenure._host.peers.peer_info cimport PeerInfos
+from tenure._host.replica cimport Replica
+from tenure._host.snapshots.snapshotter cimport SnapshotJob, Snapshotter
+from tenure._net.handshake cimport Refused
+from tenure._net.transport cimport Transport
+from tenure._storage.directory cimport Directory
+
+cdef struct Identity:
+    Member* member              # of the host's own group
+    const Vec[Replica]* replicas
+    Transport* transport
+    PeerLinks* neighbours
+    PeerInfos* acquaintances
+    Snapshotter* snapshotter
+    uint64_t start_counter      # what it says in handshakes
+    uint64_t wanted_id          # what its directory is to say next; both 0: nothing
+    uint64_t wanted_starts
+    uint64_t called             # the id by which a group calls a host that knows only its settings; 0: none
+    bint writing                # the snapshot thread is at it
+    int64_t retry_ns            # CLOCK_MONOTONIC: not before
+
+# A handshake was refused, here or there.
+cdef void identity_refused(
+    Identity* i, uint64_t host, uint64_t to, const Refused* refused, bint here, int64_t now_ns) noexcept nogil
+# A peer says which id the group has given this host.
+cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexcept nogil
+# Once a pass, outside of every callback.
+cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
+# The snapshot thread's answer; frees the job.
+cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

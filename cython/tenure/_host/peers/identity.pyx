@@ -1,0 +1,128 @@
+"""Who this host is, and how that changes while it runs (lease rules 10 and 11, H28).
+
+    (member id, start counter) in handshakes = in the directory, where every change of it is durable first
+
+**A later start is known elsewhere.** The directory is an older copy, or a new one under an old id. The refusal says what
+this member acknowledged in its later life, which the core notes durably. If that life is over, this one goes on behind it: it
+counts itself as a start later than the one that is known. If it is not over, two processes run on copies of one directory:
+the other is the member, and this one waits for its end.
+
+**A new id.** A voter that lost its disk is given one by its group's leader, in place: it is blank, so nothing of what it was
+has to be carried over.
+
+**A name that is called.** The settings may say an id that was given up long ago, of a disk lost before. A blank host whose id
+the group no longer counts, but whom it dials by another, was that other.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc
+from libc.string cimport memcpy, strlen
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._host.member cimport Member
+from tenure._host.peers.links cimport links_rename
+from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_of, peer_info_forget
+from tenure._host.peers.roster cimport RosterEntry, roster_claim
+from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_STALE, REFUSAL_TARGET
+from tenure._net.transport cimport transport_set_identity
+from tenure._raft.admission cimport raft_note_word
+from tenure._raft.membership cimport raft_rename
+from tenure._raft.membership_status cimport raft_is_blank
+from tenure._raft.raft cimport raft_fail, raft_has_ready
+from tenure._raft.types cimport ERR_INVARIANT, OK
+from tenure._storage.error cimport STORAGE_OK
+
+cdef enum:
+    RETRY_NS = 1000000000
+
+
+cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogil:
+    """Whether `host`, which does not count this one under its id, may mean it by another."""
+    cdef const PeerInfo* one = peer_info_of(i.acquaintances, host)
+    return (
+        to != 0 and to != i.member.id and raft_is_blank(i.member.raft) and i.wanted_id == 0
+        and one != NULL and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0
+    )
+
+
+cdef void identity_refused(
+        Identity* i, uint64_t host, uint64_t to, const Refused* refused, bint here, int64_t now_ns) noexcept nogil:
+    if here:
+        if refused.code == REFUSAL_TARGET and is_called(i, host, to):
+            i.called = to
+        return
+    if refused.code != REFUSAL_STALE and refused.code != REFUSAL_DUPLICATE:
+        return
+    raft_note_word(i.member.raft, refused.word_term, refused.word_index, now_ns)
+    if not refused.alive and refused.start_counter >= i.start_counter:
+        i.wanted_starts = max(i.wanted_starts, refused.start_counter + 1)
+
+
+cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexcept nogil:
+    cdef Assignment given
+    if size != sizeof(given):
+        return
+    memcpy(&given, bytes, sizeof(given))
+    if given.group == i.member.group and given.instance == i.acquaintances.instance and given.member_id != 0 and (
+            raft_is_blank(i.member.raft)):
+        i.wanted_id = given.member_id
+
+
+cdef void rename(Identity* i, uint64_t id, int64_t now_ns) noexcept nogil:
+    """Blank as the host is, none of its members has anything that would have to be carried over."""
+    cdef Member* m
+    cdef size_t k
+    if raft_rename(i.member.raft, id, now_ns) != OK:
+        return
+    for k in range(i.replicas.size):
+        m = i.replicas.data[k].member
+        if m != i.member and raft_rename(m.raft, id, now_ns) != OK:
+            raft_fail(m.raft, ERR_INVARIANT)
+        m.id = id
+        # relaxed: a number for people
+        m.gauges.member_id.store(id, memory_order_relaxed)
+    links_rename(i.neighbours, i.transport, id)
+
+
+cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now_ns) noexcept nogil:
+    cdef RosterEntry own
+    if id != i.member.id:
+        rename(i, id, now_ns)
+    i.start_counter = start_counter
+    own = i.neighbours.roster.own           # it is found where it was; its claim to that place is a new one
+    roster_claim(&i.neighbours.roster, id, start_counter, own.address, strlen(own.address))
+    peer_info_forget(i.acquaintances)   # what they said was said to somebody else
+    transport_set_identity(i.transport, i.member.id, start_counter)
+
+
+cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    cdef SnapshotJob* job
+    if i.called != 0:
+        go_on_as(i, i.called, i.start_counter, now_ns)
+        i.called = 0
+    if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
+        return
+    if i.member.raft.failed != OK or i.member.writes_in_flight or raft_has_ready(i.member.raft):
+        return      # the word that was noted is durable before anybody lets this start in
+    job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
+    if job == NULL:
+        return
+    job.kind = JOB_IDENTIFY
+    job.group = i.member.group
+    job.member_id = i.wanted_id if i.wanted_id != 0 else i.member.id
+    job.start_counter = max(i.wanted_starts, i.start_counter)
+    if snapshotter_push(i.snapshotter, job):
+        i.writing = True
+        i.wanted_id = i.wanted_starts = 0
+    else:
+        snapshot_job_free(job)
+
+
+cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    i.writing = False
+    if job.code == STORAGE_OK:
+        go_on_as(i, job.member_id, job.start_counter, now_ns)
+    else:
+        i.retry_ns = monotonic_ns + RETRY_NS    # the member that refused, or gave the id, says so again
+    snapshot_job_free(job)

@@ -1,0 +1,50 @@
+"""Keeps the transport in line with roster and configurations. The loop's thread; the opener before it."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.blob cimport Blob
+from tenure._core.vec cimport Vec
+from tenure._host.member cimport Member
+from tenure._host.peers.peer_info cimport PeerInfos
+from tenure._host.peers.roster cimport Roster, RosterEntry
+from tenure._host.replica cimport Replica
+from tenure._net.transport cimport Transport
+
+cdef struct Leaving:
+    uint64_t id
+    int64_t until_ns            # CLOCK_MONOTONIC
+
+cdef struct PeerLinks:
+    uint64_t self_id
+    Roster roster
+    uint64_t seen_revision      # of the roster, when the transport was last brought in line
+    bint reconfigured           # a configuration has changed since
+    Vec[RosterEntry] given      # where peers are by this member's own settings
+    Vec[RosterEntry] heard      # what peers said of themselves when they were met last
+    Vec[uint64_t] dialled       # the peers that the transport has
+    Vec[Leaving] leaving        # those of them that are in no configuration, not any more or not yet
+    int64_t tell_at_ns
+
+# After apply: connects to who is new, forgets after a while who has left. True: something is different, and is to be reported.
+cdef bint links_follow(
+    PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
+# Now and then: greets the peers anew.
+cdef void links_tick(
+    PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
+# A peer was reached: it learns first what `m` says to it, and who is where; it may not know whom it hears from.
+cdef void links_greet(
+    const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
+# This host is another member from now on.
+cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
+cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
+# Dials a host for a few seconds, to hear who it is.
+cdef void links_meet(
+    PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
+# A roster came from `host`, a peer or a stranger; of this member's own group, as far as either has one.
+cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
+# The settings say that a peer is there, too. False without memory.
+cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil
+# How it goes with each peer, for `decode_peers`; null without memory.
+cdef Blob* links_peers(
+    const PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
+cdef void links_release(PeerLinks* n) noexcept nogil

@@ -1,0 +1,340 @@
+"""PeerLinks: whom this host is connected to.
+
+    peers of the transport = everybody, this host excepted, whom the roster has an address of
+                             + who was removed, as long as a configuration here names it, and LEAVE_NS more
+
+Who was removed is heard and answered a little longer: it learns of its removal from the append that commits it. Who is in the
+roster but in no configuration here yet is connected all the same: it may lead, and have to tell a member that has just
+joined, or whose log is far behind, everything. A peer is told the roster as soon as it is reached, when something has changed,
+and every TELL_EVERY_NS: a member that was away while everybody it knew was replaced learns from it whom it hears. Nothing here
+decides about membership: a peer that no configuration names is not asked for anything.
+
+A peer is looked for in turn where the roster says, where it said itself when it was met last, and where this member's settings
+say. One of these being wrong costs a dial, not the peer: a liar's roster, an address that leads nowhere from here, a file that
+was not changed since.
+"""
+
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcpy, memset, strcmp, strlen
+
+from tenure._core.blob cimport Blob, blob_new
+from tenure._core.vec cimport Vec
+from tenure._host.member cimport Member
+from tenure._host.peers.peer_info cimport PeerInfos, Greeting, greeting_make
+from tenure._host.peers.roster cimport (
+    DATA_ROSTER, ROSTER_ADDRESS_BYTES, ROSTER_MALFORMED, ROSTER_MEMBERS, Roster, RosterEntry, roster_encode, roster_find,
+    roster_merge, roster_release, roster_set, roster_split,
+)
+from tenure._host.replica cimport Replica
+from tenure._net.route cimport ROUTE_PLACES, Destination, Route, route_has
+from tenure._net.transport cimport (
+    PeerStatistics, Transport, transport_add_peer, transport_remove_peer, transport_route, transport_send_data,
+    transport_set_peer_places, transport_statistics,
+)
+from tenure._raft.types cimport Configuration
+
+from tenure._net.route import TROUBLES
+
+cdef enum:
+    TELL_EVERY_NS = 2000000000
+    LEAVE_NS = 3000000000
+
+
+cdef struct PeerReport:
+    uint64_t id
+    int64_t for_ns
+    uint16_t port
+    uint16_t host_bytes         # which follow
+    uint8_t connected
+    uint8_t trouble             # of route.pxd
+    uint8_t belongs             # a configuration here names it, or does not name this host either
+    uint8_t unused
+
+
+cdef bint wants(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
+    cdef int32_t i
+    for i in range(count):
+        if ids[i] == id:
+            return True
+    return False
+
+
+cdef bint is_configured(const Vec[Replica]* replicas, uint64_t id) noexcept nogil:
+    cdef const Configuration* c
+    cdef size_t i
+    for i in range(replicas.size):
+        c = &replicas.data[i].member.raft.configuration
+        if (
+            wants(c.voters, c.voters_count, id) or wants(c.outgoing, c.outgoing_count, id)
+            or wants(c.learners, c.learners_count, id) or wants(c.learners_next, c.learners_next_count, id)
+        ):
+            return True
+    return False
+
+
+cdef bint is_wanted(const PeerLinks* n, const Vec[Replica]* replicas, uint64_t id) noexcept nogil:
+    cdef const RosterEntry* entry = roster_find(&n.roster, id)
+    return (entry != NULL and entry.address[0] != 0) or is_configured(replicas, id)
+
+
+cdef size_t leaving_at(const PeerLinks* n, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(n.leaving.size):
+        if n.leaving.data[i].id == id:
+            return i
+    return n.leaving.size
+
+
+cdef bint is_dialled(const PeerLinks* n, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(n.dialled.size):
+        if n.dialled.data[i] == id:
+            return True
+    return False
+
+
+cdef uint32_t add_place(Destination* places, uint32_t count, const RosterEntry* entry) noexcept nogil:
+    """The new count; the same when the place is none, or known."""
+    cdef Destination* place = &places[count]
+    cdef uint32_t i
+    if entry == NULL or entry.address[0] == 0 or count == ROUTE_PLACES:
+        return count
+    memset(place, 0, sizeof(Destination))
+    roster_split(entry, place.host, &place.port)
+    for i in range(count):
+        if places[i].port == place.port and strcmp(places[i].host, place.host) == 0:
+            return count
+    return count + 1
+
+
+cdef const RosterEntry* word_on(const Vec[RosterEntry]* words, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(words.size):
+        if words.data[i].id == id:
+            return &words.data[i]
+    return NULL
+
+
+cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry) noexcept nogil:
+    """What cannot be done now (no memory, an address that is none here) is tried again with the next change."""
+    cdef Destination places[ROUTE_PLACES]
+    cdef uint32_t count = add_place(places, 0, entry)
+    cdef const Route* route
+    if count == 0:
+        return
+    count = add_place(places, count, word_on(&n.heard, entry.id))
+    count = add_place(places, count, word_on(&n.given, entry.id))
+    if is_dialled(n, entry.id):
+        route = transport_route(t, entry.id)
+        if route != NULL and not route_has(route, places, count):
+            transport_set_peer_places(t, entry.id, places, count)
+    elif n.dialled.reserve(n.dialled.size + 1) and transport_add_peer(t, entry.id, places, count) == 0:
+        n.dialled.push(entry.id)
+
+
+cdef void links_meet(
+        PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil:
+    cdef Roster one
+    cdef Leaving guest
+    if id == n.self_id:
+        return
+    guest.id = id
+    guest.until_ns = monotonic_ns + LEAVE_NS
+    memset(&one, 0, sizeof(one))
+    roster_set(&one, id, 0, 0, address, size)
+    # Who is dialled already, because somebody's settings name it, may be looked for elsewhere.
+    if one.entries.size == 1 and (is_dialled(n, id) or n.leaving.push(guest)):
+        connect(n, t, &one.entries.data[0])
+    roster_release(&one)
+
+
+cdef void let_go(PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil:
+    cdef Leaving gone
+    cdef size_t i = n.dialled.size, at
+    while i > 0:
+        i -= 1
+        at = leaving_at(n, n.dialled.data[i])
+        if is_wanted(n, replicas, n.dialled.data[i]):
+            if at < n.leaving.size:
+                n.leaving.remove(at)
+        elif at == n.leaving.size:
+            gone.id = n.dialled.data[i]
+            gone.until_ns = monotonic_ns + LEAVE_NS
+            n.leaving.push(gone)
+        elif n.leaving.data[at].until_ns <= monotonic_ns:
+            transport_remove_peer(t, n.dialled.data[i])
+            n.leaving.remove(at)
+            n.dialled.remove(i)
+
+
+cdef bint links_follow(PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil:
+    cdef bint changed = n.reconfigured or n.roster.revision != n.seen_revision
+    cdef bint due = False
+    cdef size_t i
+    for i in range(n.leaving.size):
+        due = due or n.leaving.data[i].until_ns <= monotonic_ns
+    if not changed and not due:
+        return False
+    n.seen_revision = n.roster.revision
+    n.reconfigured = False
+    for i in range(n.roster.entries.size):
+        if n.roster.entries.data[i].id != n.self_id:
+            connect(n, t, &n.roster.entries.data[i])
+    let_go(n, replicas, t, monotonic_ns)
+    if changed:
+        n.tell_at_ns = 0
+    return changed
+
+
+cdef void greet(
+        const PeerInfos* a, const Member* m, Transport* t, uint64_t peer, const Vec[char]* roster) noexcept nogil:
+    cdef Greeting greeting
+    greeting_make(a, m, peer, &greeting)
+    transport_send_data(
+        t, peer, DATA_ROSTER, <const char*>&greeting, sizeof(greeting), roster.data, <uint32_t>roster.size)
+
+
+cdef void links_tick(
+        PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil:
+    cdef Vec[char] bytes
+    cdef size_t i
+    if monotonic_ns < n.tell_at_ns:
+        return
+    n.tell_at_ns = monotonic_ns + TELL_EVERY_NS
+    memset(&bytes, 0, sizeof(bytes))
+    if roster_encode(&n.roster, &bytes):
+        for i in range(n.dialled.size):
+            greet(a, m, t, n.dialled.data[i], &bytes)
+    bytes.release()
+
+
+cdef void links_greet(
+        const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil:
+    cdef Vec[char] bytes
+    memset(&bytes, 0, sizeof(bytes))
+    if roster_encode(&n.roster, &bytes):
+        greet(a, m, t, peer, &bytes)
+    bytes.release()
+
+
+cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
+    cdef size_t i
+    n.self_id = id
+    n.seen_revision = 0     # who it was is a peer now, until the group forgets him
+    for i in range(n.dialled.size):
+        if n.dialled.data[i] == id:
+            transport_remove_peer(t, id)
+            n.dialled.remove(i)
+            return
+
+
+cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil:
+    cdef int64_t due_ns = INT64_MAX if n.dialled.size == 0 else n.tell_at_ns
+    cdef size_t i
+    for i in range(n.leaving.size):
+        due_ns = min(due_ns, n.leaving.data[i].until_ns)
+    return due_ns
+
+
+cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
+    """What a host says of itself; the roster may know better, or believe somebody else."""
+    cdef const RosterEntry* known = roster_find(&n.roster, word.id)
+    cdef size_t at = 0
+    while at < n.heard.size and n.heard.data[at].id != word.id:
+        at += 1
+    if at < n.heard.size and strcmp(n.heard.data[at].address, word.address) == 0:
+        return
+    if at < n.heard.size:
+        n.heard.data[at] = word[0]
+    elif n.heard.size >= ROSTER_MEMBERS or not n.heard.push(word[0]):
+        return
+    if known != NULL and strcmp(known.address, word.address) != 0:
+        n.roster.revision += 1
+
+
+cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil:
+    # What is malformed changes nothing. The sender knows the cluster's identity, and is trusted no further. Who is in
+    # another group, or waits to be let in, is nobody to look for; but where a member says itself that it is, it may be.
+    cdef Roster told
+    cdef const RosterEntry* word
+    memset(&told, 0, sizeof(told))
+    if roster_merge(&told, bytes, size) != ROSTER_MALFORMED:
+        if of_own_group:
+            roster_merge(&n.roster, bytes, size)
+        word = roster_find(&told, host) if of_own_group or roster_find(&n.roster, host) != NULL else NULL
+        # Without the number of a start it is no claim: only what its settings once said, of a host that tells nobody.
+        if word != NULL and word.address[0] != 0 and word.start != 0:
+            hear(n, word)
+    roster_release(&told)
+
+
+cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil:
+    cdef Roster one
+    cdef bint done
+    memset(&one, 0, sizeof(one))
+    roster_set(&one, id, 0, 0, address, size)
+    done = one.entries.size == 1 and n.given.push(one.entries.data[0])
+    roster_release(&one)
+    return done
+
+
+cdef Blob* links_peers(
+        const PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil:
+    cdef PeerReport report
+    cdef PeerStatistics statistics
+    cdef const Destination* place
+    cdef const Route* route
+    cdef Vec[char] out
+    cdef Blob* blob = NULL
+    cdef uint16_t size
+    cdef bint outside = not is_configured(replicas, n.self_id)
+    cdef size_t i
+    memset(&out, 0, sizeof(out))
+    memset(&report, 0, sizeof(report))
+    if out.reserve(n.dialled.size * (sizeof(PeerReport) + ROSTER_ADDRESS_BYTES) + 1):
+        for i in range(n.dialled.size):
+            route = transport_route(t, n.dialled.data[i])
+            if route == NULL or not transport_statistics(t, n.dialled.data[i], &statistics):
+                continue
+            place = &route.met if statistics.connected else &route.places[0].at
+            size = <uint16_t>strlen(place.host)
+            report.id = n.dialled.data[i]
+            report.for_ns = monotonic_ns - statistics.since_ns
+            report.connected = statistics.connected
+            report.belongs = outside or is_configured(replicas, n.dialled.data[i])
+            report.trouble = 0 if statistics.connected else <uint8_t>route.places[0].trouble
+            report.port = place.port
+            report.host_bytes = size
+            memcpy(out.data + out.size, &report, sizeof(report))
+            memcpy(out.data + out.size + sizeof(report), place.host, size)
+            out.size += sizeof(report) + size
+        blob = blob_new(out.data, <uint32_t>out.size)
+    out.release()
+    return blob
+
+
+cdef void links_release(PeerLinks* n) noexcept nogil:
+    roster_release(&n.roster)
+    n.given.release()
+    n.heard.release()
+    n.dialled.release()
+    n.leaving.release()
+
+
+# ---- edge
+
+def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, str | None, bool]]:
+    """(member, host, port, whether it is connected, for how many nanoseconds that is so, what is in the way, and whether that
+    concerns the group)."""
+    cdef PeerReport report
+    cdef Py_ssize_t at = 0
+    cdef list found = []
+    while at + <Py_ssize_t>sizeof(report) <= len(data):
+        memcpy(&report, <const char*>data + at, sizeof(report))
+        at += sizeof(report)
+        host = data[at:at + report.host_bytes].decode("ascii", "replace")
+        at += report.host_bytes
+        found.append((
+            report.id, host, report.port, bool(report.connected), report.for_ns, TROUBLES.get(report.trouble),
+            bool(report.belongs)))
+    return found

@@ -1,0 +1,324 @@
+"""What hosts say of each other, so that a host that does not belong, waits or is refused can tell its operator why.
+
+The core judges every message by itself (`_raft/admission.pyx`). But members that no message passes between must hear of each
+other too: a newcomer whose address was written into a file and nowhere else, a member that was removed, one that was begun
+anew. So the first frame after each handshake says which group the greeter belongs to and what it counts the other as. Nothing
+here decides what is voted or stored:
+
+    situation = f(blank, what those whose group began count this member as, what the core waits for)
+
+Everything that a person should know is one report, a few hundred bytes, made and compared every LOOK_NS; Python's side asks for
+it when it is another than before.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcmp, memcpy, memset
+
+from tenure._core.blob cimport Blob, blob_new
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._host.peers.roster cimport RosterEntry, roster_find
+from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
+from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
+from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
+
+cdef enum:
+    MOST = 256                  # more are not remembered: strangers may claim any id
+    LOOK_NS = 200000000
+    REFUSED_FOR_NS = 4000000000
+    FRESH_NS = 5000000000
+    PASSING_NS = 5000000000
+    START_NS = 1000000000       # founders that are started together are not worth a word
+
+
+# ---- who said what
+
+cdef size_t place_of(const PeerInfos* a, uint64_t id) noexcept nogil:
+    cdef size_t at = 0
+    while at < a.all.size and a.all.data[at].id < id:
+        at += 1
+    return at
+
+
+cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil:
+    cdef size_t at = place_of(a, id)
+    return &a.all.data[at] if at < a.all.size and a.all.data[at].id == id else NULL
+
+
+cdef PeerInfo* meet(PeerInfos* a, uint64_t id) noexcept nogil:
+    """Null when there is no room: then it is not remembered."""
+    cdef size_t at = place_of(a, id)
+    cdef PeerInfo new
+    if at == a.all.size or a.all.data[at].id != id:
+        memset(&new, 0, sizeof(new))
+        new.id = id
+        if a.all.size >= MOST or not a.all.insert(at, new):
+            return NULL
+    return &a.all.data[at]
+
+
+cdef void peer_info_refused(PeerInfos* a, uint64_t id, const Refused* refused, bint here) noexcept nogil:
+    cdef PeerInfo* one = meet(a, id)
+    cdef int64_t now_ns = clock_monotonic_ns()
+    if one == NULL:
+        return
+    if here:
+        if one.here.code != refused.code:
+            one.here_since_ns = now_ns
+        one.here = refused[0]
+        one.here_ns = now_ns
+    else:
+        if one.there.code != refused.code:
+            one.there_since_ns = now_ns
+        one.there = refused[0]
+        one.there_ns = now_ns
+
+
+cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil:
+    cdef PeerInfo* one = meet(a, id)
+    if one != NULL:
+        one.there.code = REFUSAL_NONE
+
+
+cdef void peer_info_forget(PeerInfos* a) noexcept nogil:
+    a.all.clear()
+
+
+cdef void forget_old(PeerInfos* a, const Member* m, int64_t monotonic_ns) noexcept nogil:
+    cdef PeerInfo* one
+    cdef size_t i = a.all.size
+    while i > 0:
+        i -= 1
+        one = &a.all.data[i]
+        if monotonic_ns - one.here_ns > REFUSED_FOR_NS:
+            one.here.code = REFUSAL_NONE
+        if monotonic_ns - one.there_ns > REFUSED_FOR_NS:
+            one.there.code = REFUSAL_NONE
+        if one.here.code == REFUSAL_NONE and one.there.code == REFUSAL_NONE and (not one.greeted or (
+                roster_find(m.roster, one.id) == NULL and monotonic_ns - one.greeted_ns > FRESH_NS)):
+            a.all.remove(i)
+
+
+# ---- greetings
+
+cdef bint names(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
+    cdef int32_t i
+    for i in range(count):
+        if ids[i] == id:
+            return True
+    return False
+
+
+cdef Counted count_as(const Member* m, uint64_t id) noexcept nogil:
+    cdef const Configuration* c = &m.raft.configuration
+    cdef const RosterEntry* entry = roster_find(m.roster, id)
+    if names(c.voters, c.voters_count, id) or names(c.outgoing, c.outgoing_count, id):
+        return AS_VOTER
+    if names(c.learners, c.learners_count, id):
+        return AS_LEARNER
+    return AS_REMOVED if entry != NULL and entry.address[0] == 0 else AS_NOBODY
+
+
+cdef bint peer_info_greeted(
+        PeerInfos* a, const Member* m, uint64_t id, const char* bytes, uint32_t size, bint stranger) noexcept nogil:
+    cdef PeerInfo* one
+    cdef Refused refused
+    if size < sizeof(Greeting):
+        return False
+    one = meet(a, id)
+    if one == NULL:
+        return True
+    memcpy(&one.greeting, bytes, sizeof(Greeting))
+    one.greeted = True
+    one.greeted_ns = clock_monotonic_ns()
+    # A blank host that this one's settings name is heard, but no member either before the group has let it in.
+    if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_NOBODY):
+        memset(&refused, 0, sizeof(refused))
+        refused.code = REFUSAL_MEMBER
+        peer_info_refused(a, id, &refused, True)
+    else:
+        one.here.code = REFUSAL_NONE
+    return True
+
+
+cdef inline uint8_t kinds_of(const Member* m) noexcept nogil:
+    return <uint8_t>m.machine.evaluation.kinds if m.machine.evaluation != NULL else 0
+
+
+cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil:
+    memset(greeting, 0, sizeof(Greeting))
+    greeting.group = m.group
+    greeting.counted = count_as(m, peer)
+    greeting.leads = m.raft.role == LEADER
+    greeting.blank = raft_is_blank(m.raft)
+    greeting.nonce = m.raft.group_nonce
+    greeting.instance = a.instance
+    greeting.kinds = kinds_of(m)
+
+
+cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
+    cdef bint blank = raft_is_blank(m.raft), leads = m.raft.role == LEADER
+    if a.told_nonce == m.raft.group_nonce and a.told_blank == blank and a.told_leads == leads:
+        return False
+    a.told_nonce = m.raft.group_nonce
+    a.told_blank = blank
+    a.told_leads = leads
+    return True
+
+
+# ---- what follows from it
+
+cdef uint32_t known_to(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count) noexcept nogil:
+    cdef uint32_t known = kinds_of(m)
+    cdef const PeerInfo* one
+    cdef int32_t i
+    for i in range(count):
+        if ids[i] != m.id:
+            one = peer_info_of(a, ids[i])
+            known = min(known, <uint32_t>one.greeting.kinds if one != NULL and one.greeted else 0)
+    return known
+
+
+cdef uint32_t peer_info_agreed(PeerInfos* a, const Member* m, int64_t trial_ns, int64_t monotonic_ns) noexcept nogil:
+    cdef const Configuration* c = &m.raft.configuration
+    cdef uint32_t known = min(
+        min(known_to(a, m, c.voters, c.voters_count), known_to(a, m, c.outgoing, c.outgoing_count)),
+        min(known_to(a, m, c.learners, c.learners_count), known_to(a, m, c.learners_next, c.learners_next_count)))
+    if known != a.known:
+        a.known = known
+        a.known_since_ns = monotonic_ns
+    if known < a.agreed or monotonic_ns - a.known_since_ns >= trial_ns:
+        a.agreed = known
+    return a.agreed
+
+
+cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil:
+    cdef const Configuration* c = &m.raft.configuration
+    cdef const PeerInfo* one = peer_info_of(a, id)
+    return (
+        one != NULL and one.greeted and m.raft.group_nonce != 0 and one.greeting.nonce != 0
+        and one.greeting.nonce != m.raft.group_nonce and one.greeting.counted in (AS_VOTER, AS_LEARNER)
+        and c.voters_count == 1 and c.voters[0] == m.id and c.outgoing_count == 0
+    )
+
+
+cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil:
+    cdef const PeerInfo* one = peer_info_of(a, id)
+    return m.raft.group_nonce == 0 or (one != NULL and one.greeted and one.greeting.nonce == m.raft.group_nonce)
+
+
+cdef bint is_of_another_group(const PeerInfo* one, uint64_t own) noexcept nogil:
+    if own == 0:
+        return False
+    return (one.greeted and one.greeting.nonce != 0 and one.greeting.nonce != own) or (
+        one.there.code != REFUSAL_NONE and one.there.group_nonce != 0 and one.there.group_nonce != own)
+
+
+cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept nogil:
+    cdef bint blank = raft_is_blank(m.raft)
+    cdef bint outside = False, removed = False, learns = False, votes = False
+    cdef const PeerInfo* one
+    cdef size_t i
+    for i in range(a.all.size):
+        one = &a.all.data[i]
+        if blank and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0:
+            outside = True      # refused by a member of a group that began
+        if not one.greeted or one.greeting.nonce == 0:
+            continue
+        if not blank and one.greeting.nonce != m.raft.group_nonce:
+            continue
+        votes = votes or one.greeting.counted == AS_VOTER
+        learns = learns or one.greeting.counted == AS_LEARNER
+        removed = removed or one.greeting.counted == AS_REMOVED
+        outside = outside or one.greeting.counted == AS_NOBODY
+    if removed:
+        return REMOVED          # for good: a member that says otherwise has not heard of it
+    if not blank:
+        return BEHIND_WORD if raft_is_behind(m.raft) else BELONGS
+    if votes:
+        return LOST_DISK
+    if learns:
+        return BELONGS
+    if outside:
+        return OUTSIDE
+    return FOUNDS if raft_is_founding(m.raft) else BELONGS
+
+
+cdef void put(Vec[char]* out, const void* bytes, size_t size) noexcept nogil:
+    memcpy(out.data + out.size, bytes, size)
+    out.size += size
+
+
+cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
+    """That a host which comes back on another directory is refused until its former life is certainly over, and one that joins
+    until it is let in, is no news."""
+    if clock_monotonic_ns() - since_ns < PASSING_NS and (
+            code == REFUSAL_STALE or code == REFUSAL_DUPLICATE or (here and code == REFUSAL_MEMBER)):
+        return REFUSAL_NONE
+    return code
+
+
+cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept nogil:
+    """Three u64: id, instance, start counter there; eight u8: refused here, there, alive there, counted as, blank, of another
+    group, what its core refused with, greeted."""
+    cdef uint8_t facts[8]
+    facts[0] = <uint8_t>lasting(one.here.code, one.here_since_ns, True)
+    facts[1] = <uint8_t>lasting(one.there.code, one.there_since_ns, False)
+    facts[2] = one.there.alive
+    facts[3] = one.greeting.counted
+    facts[4] = one.greeted and one.greeting.blank and clock_monotonic_ns() - one.greeted_ns < FRESH_NS
+    facts[5] = is_of_another_group(one, m.raft.group_nonce)
+    facts[6] = raft_refusal(m.raft, one.id)
+    facts[7] = one.greeted
+    put(out, &one.id, 8)
+    put(out, &one.greeting.instance, 8)
+    put(out, &one.there.start_counter, 8)
+    put(out, facts, 8)
+
+
+cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexcept nogil:
+    """situation u8, founders that are missing (count u16; ids u64), the others (count u16; see `put_one`)."""
+    cdef uint64_t missing[MAX_MEMBERS]
+    cdef uint8_t situation = <uint8_t>peer_info_situation(a, m)
+    cdef uint16_t count = 0
+    cdef size_t i
+    if situation == FOUNDS and clock_monotonic_ns() - a.began_ns > START_NS:
+        count = <uint16_t>raft_missing_founders(m.raft, missing)
+    if situation == FOUNDS and count == 0:
+        situation = BELONGS         # everybody is there: it is a matter of moments
+    if not out.reserve(5 + 8 * <size_t>count + 32 * a.all.size):
+        return False
+    out.size = 0
+    put(out, &situation, 1)
+    put(out, &count, 2)
+    put(out, missing, 8 * <size_t>count)
+    count = <uint16_t>a.all.size
+    put(out, &count, 2)
+    for i in range(a.all.size):
+        put_one(out, m, &a.all.data[i])
+    return True
+
+
+cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil:
+    cdef Vec[char] report
+    cdef bint changed
+    if monotonic_ns < a.look_ns:
+        return False
+    a.look_ns = monotonic_ns + LOOK_NS
+    forget_old(a, m, monotonic_ns)
+    memset(&report, 0, sizeof(report))
+    if not make_report(a, m, &report):
+        report.release()
+        return False
+    changed = report.size != a.report.size or memcmp(report.data, a.report.data, report.size) != 0
+    a.report.release()
+    a.report = report
+    return changed
+
+
+cdef Blob* peer_info_report(const PeerInfos* a) noexcept nogil:
+    return blob_new(a.report.data, <uint32_t>a.report.size)
+
+
+cdef void peer_info_release(PeerInfos* a) noexcept nogil:
+    a.all.release()
+    a.report.release()

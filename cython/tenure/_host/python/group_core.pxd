@@ -1,0 +1,27 @@
+"""One member as Python sees it; see `group_core.pyx`."""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._core.applied_index cimport AppliedIndex
+from tenure._core.fence cimport Fence
+from tenure._core.lease cimport Lease
+from tenure._host.host_state cimport Host
+from tenure._host.member cimport Member
+from tenure._host.python.completions cimport CompletionInbox
+from tenure._host.waiter cimport Waiter
+
+
+cdef class GroupCore:
+    cdef Host* host
+    cdef Member* member
+    cdef object owner           # the HostCore that it lives in; None: this is one
+    cdef int pid
+    cdef readonly Lease lease
+    cdef readonly AppliedIndex applied
+    cdef readonly Fence fence
+
+    cdef int check_fork(self) except -1
+    cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1
+    cdef Waiter* submit(
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=*
+    ) except NULL

@@ -1,0 +1,245 @@
+"""Python's way to one member: submit, wait, read its numbers.
+
+Arguments become submissions, the GIL is released while a caller waits, and outcomes are `(code, index, term, leader, value)`
+tuples that `tenure.engine` makes results or exceptions of. Any thread may call anything. A process that forked must not use the
+parent's host: every method says so.
+"""
+
+import struct
+
+from libc.stdint cimport int64_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+
+from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.lease cimport Lease, lease_retain
+from tenure._core.posix cimport getpid
+from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
+from tenure._host.peers.roster cimport RosterView
+from tenure._host.python.completions cimport Claim, CompletionInbox, check_signals, take_outcome
+from tenure._host.submissions cimport (
+    SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_submit, submission_free,
+)
+from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait
+from tenure._raft.types cimport OK
+
+from tenure.errors import Closed, ForkedProcess, Overloaded
+
+cdef enum:
+    WAIT_SLICE_NS = 50000000    # the main thread looks for signals this often while it waits
+
+
+cdef Blob* blob_of(bytes data) except NULL:
+    cdef Blob* blob
+    if len(data) > 0xFFFFFFF0:
+        raise OverflowError("a command of 4 GiB or more")
+    blob = blob_new(data, len(data))
+    if blob == NULL:
+        raise MemoryError("no memory for a command")
+    return blob
+
+
+cdef dict decode_members(bytes data):
+    cdef RosterView view = RosterView()
+    cdef list ids = []
+    cdef int _i
+    index, last_index, auto_leave = struct.unpack_from("<QQB", data)
+    at = 17
+    for _i in range(4):
+        (count,) = struct.unpack_from("<H", data, at)
+        ids.append(struct.unpack_from(f"<{count}Q", data, at + 2))
+        at += 2 + 8 * count
+    (count,) = struct.unpack_from("<H", data, at)
+    at += 2
+    progress = {id: (match, bool(active)) for id, match, active in struct.iter_unpack("<QQB", data[at:at + 17 * count])}
+    view.merge(data[at + 17 * count:])
+    return {
+        "index": index, "last_index": last_index, "auto_leave": bool(auto_leave), "voters": ids[0], "outgoing": ids[1],
+        "learners": ids[2], "learners_next": ids[3], "progress": progress, "roster": view.entries(),
+    }
+
+
+cdef class GroupCore:
+    """One member: what it takes, what it answers, and how it stands. Made by a HostCore for each further group."""
+
+    def __init__(self):
+        raise TypeError("a HostCore makes the cores of its groups")
+
+    @property
+    def member_id(self) -> int:
+        """Who this host is in its group; the group may give a blank member another id than its settings do."""
+        # relaxed: a caller that acts on it asks the loop
+        return self.member.gauges.member_id.load(memory_order_relaxed)
+
+    cdef int check_fork(self) except -1:
+        if getpid() != self.pid:
+            raise ForkedProcess("this process is a fork: the host belongs to its parent")
+        return 0
+
+    # ---- submissions
+
+    cdef Waiter* submit(
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=None
+    ) except NULL:
+        cdef Submission* s
+        cdef Waiter* waiter
+        cdef Blob* payload = NULL
+        self.check_fork()
+        if data is not None:
+            payload = blob_of(data)
+        s = <Submission*>calloc(1, sizeof(Submission))
+        waiter = waiter_new()
+        if s == NULL or waiter == NULL:
+            blob_release(payload)
+            free(s)
+            waiter_free(waiter)
+            raise MemoryError("no memory for a submission")
+        s.kind = kind
+        s.group = self.member.group
+        s.argument = argument
+        s.payload = payload
+        if lease is not None:
+            s.lease = lease_retain(lease.word)
+        s.waiter = waiter
+        if inbox is not None:
+            waiter.inbox = inbox_retain(inbox.inbox)
+            waiter.tag = <void*>tag
+        if not host_submit(self.host, s):
+            s.waiter = NULL
+            submission_free(s)
+            waiter_release(waiter)
+            waiter_release(waiter)
+            # acquire: `close` says so before it closes the queue
+            if self.host.shared.closed.load(memory_order_acquire):
+                raise Closed()
+            raise Overloaded("the host takes no more submissions now", limit="submissions")
+        return waiter
+
+    def call(self, int kind, bytes data, uint64_t argument, int64_t deadline_ns, Lease lease=None) -> tuple | None:
+        """Submit and wait without the GIL: (code, index, term, leader, value), or None when the deadline passed first.
+
+        What had not begun by then never will, which is an outcome too, OUTCOME_GIVEN_UP.
+        The deadline is an instant of CLOCK_MONOTONIC, negative for none. Ctrl-C ends the wait; the operation goes on.
+        """
+        cdef Waiter* waiter = self.submit(kind, data, argument, None, 0, lease)
+        cdef bint certain
+        if self.wait_for(waiter, deadline_ns):
+            return take_outcome(waiter)
+        certain = waiter_give_up(waiter)
+        waiter_release(waiter)
+        return (int(OUTCOME_GIVEN_UP), 0, 0, 0, None) if certain else None
+
+    def read(self, int64_t limit_ns) -> int:
+        """One quorum round at the least cost: the applied index, or minus the nanoseconds that were spent in vain.
+
+        In vain for whatever reason: what `call` says next is the reason. Ctrl-C ends the wait.
+        """
+        cdef int64_t began_ns = clock_monotonic_ns()
+        cdef Waiter* waiter
+        cdef uint64_t index = 0
+        try:
+            waiter = self.submit(SUBMIT_READ, None, 0, None, 0, None)
+        except (Closed, Overloaded):
+            return 0
+        if self.wait_for(waiter, began_ns + limit_ns) and waiter.code == OK:
+            index = waiter.index
+        waiter_release(waiter)
+        return index if index != 0 else began_ns - clock_monotonic_ns()
+
+    cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
+        """Whether it was answered by then; waits without the GIL. Raised for Ctrl-C, the waiter is given up."""
+        cdef int64_t slice_ns
+        cdef int done
+        while True:
+            slice_ns = clock_monotonic_ns() + WAIT_SLICE_NS
+            if 0 <= deadline_ns < slice_ns:
+                slice_ns = deadline_ns
+            with nogil:
+                done = waiter_wait(waiter, slice_ns)
+            if done == 1:
+                return True
+            check_signals(waiter)
+            if done == 0 and 0 <= deadline_ns <= clock_monotonic_ns():
+                return False
+
+    def add_dependent(self, Lease lease not None) -> int:
+        """From the return on, `lease` is withdrawn in the step that withdraws the member's own; returns an outcome's code.
+
+        Until as many calls of `drop_dependent`. Unless the member leads, with its lease not withdrawn, `lease` is withdrawn
+        at once. Where the member fails or closes, it is closed.
+        """
+        return self.call(SUBMIT_ADD_DEPENDENT, None, 0, -1, lease)[0]
+
+    def drop_dependent(self, Lease lease not None) -> None:
+        """Undo one `add_dependent`. Does not wait; of a host that takes nothing more, nothing depends any more."""
+        cdef Waiter* waiter
+        # acquire: as in `submit`
+        if self.host.shared.closed.load(memory_order_acquire) or getpid() != self.pid:
+            return
+        try:
+            waiter = self.submit(SUBMIT_DROP_DEPENDENT, None, 0, None, 0, lease)
+        except (Closed, Overloaded):
+            return
+        waiter_release(waiter)
+
+    def members(self, int64_t deadline_ns) -> dict | None:
+        """Who belongs to the group, as applied here; None when the deadline passed or the member has stopped."""
+        outcome = self.call(SUBMIT_MEMBERS, None, 0, deadline_ns)
+        if outcome is None or outcome[0] != OK or outcome[4] is None:
+            return None
+        return decode_members(outcome[4])
+
+    def post(self, int kind, bytes data, uint64_t argument, CompletionInbox inbox not None, uint64_t tag) -> Claim:
+        """Submit; the outcome comes into `inbox` under `tag`."""
+        cdef Claim claim = Claim.__new__(Claim)
+        # the caller's reference; the answering side's goes into the inbox with the outcome
+        claim.waiter = self.submit(kind, data, argument, inbox, tag)
+        return claim
+
+    def gauges(self) -> dict:
+        """Numbers of the member and its host; each exact by itself, together a blurred picture."""
+        cdef MemberGauges* g = self.member.gauges
+        # acquire: read before the term, so that a hand-over that is over is seen with its outcome
+        cdef uint64_t transferee = g.transferee.load(memory_order_acquire)
+        # relaxed throughout: nothing is decided by them
+        return {
+            "transferee": transferee,
+            "term": g.term.load(memory_order_relaxed),
+            "leader": g.leader.load(memory_order_relaxed),
+            "role": g.role.load(memory_order_relaxed),
+            "failed": g.failed.load(memory_order_relaxed),
+            "commit_index": g.commit.load(memory_order_relaxed),
+            "applied_index": g.applied.load(memory_order_relaxed),
+            "first_index": g.first_index.load(memory_order_relaxed),
+            "last_index": g.last_index.load(memory_order_relaxed),
+            "proposals": g.proposals.load(memory_order_relaxed),
+            "waiting": g.waiting.load(memory_order_relaxed),
+            "forwarded": g.forwarded.load(memory_order_relaxed),
+            "applied_entries": g.applied_entries.load(memory_order_relaxed),
+            "reads": g.reads.load(memory_order_relaxed),
+            "elections_won": g.elections.load(memory_order_relaxed),
+            "lapses_deadline": g.lapses_deadline.load(memory_order_relaxed),
+            "lapses_withdrawn": g.lapses_withdrawn.load(memory_order_relaxed),
+            "rate_alarms": g.rate_alarms.load(memory_order_relaxed),
+            "state_hash": g.state_hash.load(memory_order_relaxed),
+            "state_hash_index": g.state_hash_index.load(memory_order_relaxed),
+            "hashes_compared": g.hashes_compared.load(memory_order_relaxed),
+            "diverged_index": g.diverged_index.load(memory_order_relaxed),
+            "diverged_hash": g.diverged_hash.load(memory_order_relaxed),
+            "leader_hash": g.leader_hash.load(memory_order_relaxed),
+            "raised_index": g.raised_index.load(memory_order_relaxed),
+            "snapshots": g.snapshots.load(memory_order_relaxed),
+            "snapshots_failed": g.snapshots_failed.load(memory_order_relaxed),
+            "snapshots_damaged": g.snapshots_damaged.load(memory_order_relaxed),
+            "snapshots_installed": g.snapshots_installed.load(memory_order_relaxed),
+            "snapshots_resumed": g.snapshots_resumed.load(memory_order_relaxed),
+            "snapshot_received_bytes": g.snapshot_received_bytes.load(memory_order_relaxed),
+            "snapshot_index": g.snapshot_index.load(memory_order_relaxed),
+            "snapshot_bytes": g.snapshot_bytes.load(memory_order_relaxed),
+            "snapshot_ns": g.snapshot_ns.load(memory_order_relaxed),
+            "passes": self.host.shared.passes.load(memory_order_relaxed),
+            "late_passes": self.host.shared.late_passes.load(memory_order_relaxed),
+            "missed_ticks": self.host.shared.missed_ticks.load(memory_order_relaxed),
+            "longest_pass_ns": self.host.shared.longest_pass_ns.load(memory_order_relaxed),
+        }

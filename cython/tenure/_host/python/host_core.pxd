@@ -1,0 +1,34 @@
+"""A host as Python sees it; see `host_core.pyx`."""
+
+from libc.stdint cimport uint16_t, uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.queue cimport Queue
+from tenure._core.state_machine cimport NativeMachine
+from tenure._host.member cimport Member
+from tenure._host.python.group_core cimport GroupCore
+from tenure._host.python.options cimport WalOptions
+from tenure._net.tls cimport SecureContext
+from tenure._net.transport cimport TransportConfig
+from tenure._raft.state cimport RaftConfig
+from tenure._raft.types cimport Snapshot
+from tenure._storage.wal cimport RecoveredGroup
+
+
+cdef class HostCore(GroupCore):
+    cdef atomic[uint32_t] running       # 1: there are threads, and nobody has begun to end them
+    cdef object __weakref__
+    cdef readonly uint16_t port         # where peers reach this member
+    cdef readonly tuple further         # the GroupCores of groups 1 and up
+
+    cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1
+    cdef int open_roster(self, list roster, dict addresses) except -1
+    cdef int open_member(
+        self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,
+        uint64_t base_index, const WalOptions* options) except -1
+    cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1
+    cdef int open_network(
+        self, tuple reached, tuple listen, bint tells_address, TransportConfig* config, SecureContext tls) except -1
+    cdef int open_fronts(self, tuple fronts) except -1
+    cdef void* pop(self, Queue* queue) noexcept
+    cdef void let_go(self) noexcept

@@ -1,0 +1,565 @@
+"""Python's way into a host: open, submit, wait, close.
+
+`HostCore` opens and ends what belongs to a host, and is the `GroupCore` of its first group. Any thread may call anything;
+`close` may be called from several threads and while others wait. A process that forked must not use the parent's host: every
+method says so, and the child's copy of the lease is cleared already.
+
+Nothing here rests on the GIL: what changes after construction is atomic, and a queue with one consumer is popped under the
+lock of the object that owns it (`cython.critical_section`, which costs nothing where there is a GIL).
+"""
+
+import logging
+import os
+import struct
+import weakref
+
+cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.errno cimport EACCES
+from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memcpy, memset
+from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
+
+from tenure._core.applied_index cimport AppliedIndex, applied_new, applied_publish
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.clock cimport clock_granularity_ns, clock_monotonic_ns, clock_now_ns
+from tenure._core.fence cimport Fence
+from tenure._core.lease cimport Lease, lease_new
+from tenure._core.posix cimport close, getpid
+from tenure._core.queue cimport Queue
+from tenure._core.state_machine cimport NativeMachine
+from tenure._core.wakeup cimport loop_wakeup_notify, wakeup_notify, wakeup_wait
+from tenure._host.arrivals cimport host_listen
+from tenure._host.evaluator cimport evaluator_new
+from tenure._host.forwarder cimport forwarder_new
+from tenure._host.front_end cimport MOST_FRONT_ENDS, FrontEnd, HostPlace
+from tenure._host.host cimport host_free, host_new, host_start, host_stop
+from tenure._host.host_state cimport MOST_GROUPS, HostConfig
+from tenure._host.member cimport Event, Member, gauges_new
+from tenure._host.peers.identity cimport Identity
+from tenure._host.peers.links cimport links_follow, links_give
+from tenure._host.peers.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_claim, roster_set
+from tenure._host.python.completions cimport popped
+from tenure._host.python.group_core cimport GroupCore
+from tenure._host.python.options cimport WalOptions, set_options
+from tenure._host.python_machine cimport python_face, python_open
+from tenure._host.replica cimport Replica
+from tenure._host.snapshots.scheduling cimport snapshots_load
+from tenure._host.submissions cimport (
+    SUBMIT_ASSIGN, SUBMIT_CAMPAIGN, SUBMIT_CHANGE, SUBMIT_CREDENTIALS, SUBMIT_DELIVER, SUBMIT_MEET,
+    SUBMIT_MEMBERSHIP_STATUS, SUBMIT_PEERS, SUBMIT_PROPOSE, SUBMIT_READ, SUBMIT_SNAPSHOT, SUBMIT_STEP_DOWN, SUBMIT_TRANSFER,
+    Submission, host_submit, submission_free,
+)
+from tenure._host.timekeeper cimport timekeeper_open
+from tenure._net.tls cimport SecureContext, tls_context_retain
+from tenure._net.transport cimport TransportConfig, transport_port
+from tenure._raft.conf_change cimport conf_change_check, conf_change_encode
+from tenure._raft.raft cimport raft_default_config, raft_new, raft_note_snapshot
+from tenure._raft.state cimport RaftConfig
+from tenure._raft.types cimport MAX_CHANGES, MAX_MEMBERS, OK, ConfChange, Configuration, Snapshot
+from tenure._storage.directory cimport directory_open
+from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
+from tenure._storage.wal cimport (
+    RecoveredGroup, wal_forget_recovered, wal_open, wal_recovered, wal_recovered_count, wal_torn_offset,
+)
+
+from tenure._host.peers.links import decode_peers
+
+logger = logging.getLogger("tenure.host")
+
+PROPOSE = SUBMIT_PROPOSE
+DELIVER = SUBMIT_DELIVER
+READ = SUBMIT_READ
+TRANSFER = SUBMIT_TRANSFER
+STEP_DOWN = SUBMIT_STEP_DOWN
+CAMPAIGN = SUBMIT_CAMPAIGN
+CHANGE = SUBMIT_CHANGE
+BOOK_MEMBERS = int(ROSTER_MEMBERS)
+SNAPSHOT = SUBMIT_SNAPSHOT
+
+
+cdef bytes written(tuple place):
+    host, port = place
+    return b"[%b]:%d" % (host, port) if b":" in host else b"%b:%d" % (host, port)
+
+
+cdef int fill_ids(uint64_t* into, int32_t* count, tuple ids) except -1:
+    cdef list ordered = sorted(set(ids))
+    cdef int32_t i
+    if len(ordered) > MAX_MEMBERS:
+        raise ValueError(f"more than {MAX_MEMBERS} members of one kind")
+    for i in range(len(ordered)):
+        into[i] = ordered[i]
+    count[0] = len(ordered)
+    return 0
+
+
+cdef uint64_t random_word() except? 0:
+    return int.from_bytes(os.urandom(8), "little")
+
+
+class CoreError(Exception):
+    """A failure of opening or running a host: `kind` is "network", "raft", "machine" or "groups"; the rest says more."""
+
+    def __init__(self, kind, code, errno_value=0, path="", offset=0):
+        super().__init__(f"{kind} error {code} ({os.strerror(errno_value) if errno_value else 'no errno'}) {path} {offset}")
+        self.kind, self.code, self.errno, self.path, self.offset = kind, code, errno_value, path, offset
+
+
+_hosts = weakref.WeakSet()      # of this process
+
+
+def _let_go_in_child() -> None:
+    cdef HostCore core
+    for core in list(_hosts):
+        core.let_go()
+    _hosts.clear()  # a child of this child closes nothing of its own parent's
+
+
+os.register_at_fork(after_in_child=_let_go_in_child)
+
+
+@cython.final
+cdef class HostCore(GroupCore):
+    """A host: its threads, its log on disk, its sockets, and a member of each of its groups; itself that of the first."""
+
+    def __cinit__(self, NativeMachine machine, *, str directory not None, bytes cluster_id not None, uint64_t member_id,
+                  dict addresses not None, tuple voters not None, tuple learners not None, dict options not None,
+                  list roster=None, uint64_t base_index=0, tuple listen=None, SecureContext members_tls=None,
+                  tuple fronts=(), tuple further=()):
+        """
+        Args:
+            machine: a NativeMachine, or None for one that a `MachineEdge` feeds; with the option `dumps` it takes snapshots.
+            addresses: member id -> (host, port) where others reach it, this member included; numeric, or names.
+            voters, learners: the configuration at `base_index`; changes in the log up to there count no more.
+            roster: (member id, index of the log, start of the member, b"host:port"), b"" for one that was removed; None:
+                `addresses`.
+            listen: (numeric address, port) where this member listens; None: where others reach it.
+            options: settings by name; see `set_options`.
+            members_tls: how members prove who they are; None: in the clear.
+            fronts: each a FrontEnd, opened once, whose protocol this host speaks to clients.
+            further: NativeMachines of further groups, in the order of their numbers from 1 on; as many at every start.
+
+        Raises:
+            StorageError: and its kinds: the directory cannot be used.
+            CoreError: the address cannot be listened on, the settings contradict each other, or the machine is used up.
+        """
+        cdef RaftConfig raft
+        cdef HostConfig config
+        cdef WalOptions wal
+        cdef TransportConfig transport
+        cdef GroupCore core
+        self.pid = getpid()
+        _hosts.add(self)
+        for one in (machine, *further):
+            if one is not None and (<NativeMachine?>one).is_taken():
+                raise CoreError("machine", 1)       # before anything is touched
+        if len(further) >= MOST_GROUPS:
+            raise ValueError("too many groups")
+        if len(cluster_id) != 16:
+            raise ValueError("a cluster id has 16 bytes")
+        raft_default_config(&raft)
+        memset(&config, 0, sizeof(config))
+        memset(&transport, 0, sizeof(transport))
+        set_options(&raft, &config, &wal, &transport, options)
+        raft.granularity_ns = max(1, clock_granularity_ns())
+        raft.found_by_all = True
+        memcpy(transport.cluster_id, <const char*>cluster_id, 16)
+        self.host = host_new(&config)
+        if self.host == NULL:
+            raise MemoryError("no memory, or no file descriptors left, for a host")
+        self.open_log(directory, cluster_id, member_id, &wal)
+        raft.id = transport.host_id = self.host.directory.member_id
+        self.open_roster(roster, addresses)
+        self.open_member(self, machine, bool(options.get("dumps")), &raft, voters, learners, base_index, &wal)
+        cores = []
+        for one in further:
+            core = GroupCore.__new__(GroupCore)
+            self.open_member(core, one, False, &raft, voters, learners, 0, &wal)  # founded, or recovered, with `voters`
+            cores.append(core)
+        self.further = tuple(cores)
+        last = max([wal_recovered(self.host.wal, i).group for i in range(wal_recovered_count(self.host.wal))], default=0)
+        if last > len(further):
+            raise CoreError("groups", last + 1, 0, directory)
+        wal_forget_recovered(self.host.wal)
+        self.open_network(addresses[member_id], listen, wal.tells_address, &transport, members_tls)
+        self.open_fronts(fronts)
+
+    def __init__(self, *_arguments, **_settings):
+        """Opened already."""
+
+    cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1:
+        cdef StorageError error
+        cdef bytes path = os.fsencode(directory)
+        cdef const char* name = path
+        cdef const uint8_t* cluster = cluster_id
+        memset(&error, 0, sizeof(error))
+        with nogil:
+            self.host.directory = directory_open(name, cluster, host_id, options.sync, &error)
+        if self.host.directory == NULL:
+            raise storage_exception(&error)
+        if self.host.directory.name_error not in (0, EACCES):   # without access, another user made it for us
+            logger.warning(
+                "member %d: the name of %s could not be synced in its parent directory (%s). After a power cut now the "
+                "directory may be missing: where that matters, run `sync` once, or keep it on another file system", host_id,
+                directory, os.strerror(self.host.directory.name_error))
+        with nogil:
+            self.host.wal = wal_open(self.host.directory, options.segment_bytes, options.sync, &error)
+        if self.host.wal == NULL:
+            raise storage_exception(&error)
+        if wal_torn_offset(self.host.wal):
+            logger.warning(
+                "member %d: %s ended in a batch that was never acknowledged; it was cut off at offset %d", host_id,
+                os.fsdecode(self.host.wal.path), wal_torn_offset(self.host.wal))
+        return 0
+
+    cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
+        """Load the newest snapshot that the log joins; the log says that it is committed even where it does not say so."""
+        cdef StorageError error
+        cdef size_t damaged = 0
+        cdef int code
+        memset(&error, 0, sizeof(error))
+        with nogil:
+            code = snapshots_load(m, self.host.directory, found, chosen, &damaged, &error)
+        if code != STORAGE_OK:
+            raise storage_exception(&error)
+        if damaged:
+            logger.warning(
+                "member %d: %d damaged snapshots in %s were passed over; it starts at index %d", m.id, damaged,
+                os.fsdecode(self.host.directory.path), chosen.index)
+        found.hard.commit = max(found.hard.commit, chosen.index)
+        m.snapshots.latest = chosen[0]
+        if found.has_snapshot:
+            m.snapshots.marked = found.snapshot.index
+            if found.snapshot.index < chosen.index:
+                m.snapshots.previous = found.snapshot
+        # relaxed: statistics
+        m.gauges.snapshot_index.store(chosen.index, memory_order_relaxed)
+        m.gauges.snapshots_damaged.store(damaged, memory_order_relaxed)
+        return 0
+
+    cdef int open_roster(self, list roster, dict addresses) except -1:
+        cdef RosterCode code
+        cdef bytes address
+        self.host.neighbours.self_id = self.host.directory.member_id
+        self.host.neighbours.reconfigured = True
+        for id, place in addresses.items():
+            address = written(place)
+            if id != self.host.neighbours.self_id and not links_give(&self.host.neighbours, id, address, len(address)):
+                raise ValueError(f"{address!r} is no address of member {id}")
+        if roster is None:
+            roster = [(id, 0, 0, written(place)) for id, place in addresses.items() if id != self.host.neighbours.self_id]
+        for id, index, start, address in roster:
+            code = roster_set(&self.host.neighbours.roster, id, index, start, address, len(address))
+            if code == ROSTER_MALFORMED:
+                raise ValueError(f"{address!r} is no address of member {id}")
+            if code == ROSTER_FULL:
+                raise ValueError("too many members")
+        return 0
+
+    cdef int open_member(
+            self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,
+            uint64_t base_index, const WalOptions* options
+    ) except -1:
+        """The next group's; `into` becomes its core."""
+        cdef RaftConfig config = settings[0]
+        cdef Member* m = <Member*>calloc(1, sizeof(Member))
+        cdef Replica replica
+        cdef RecoveredGroup empty
+        cdef RecoveredGroup* found = &empty
+        cdef Configuration configuration
+        cdef Snapshot chosen
+        cdef size_t i
+        if m == NULL:
+            raise MemoryError("no memory for a member")
+        memset(&empty, 0, sizeof(empty))
+        memset(&configuration, 0, sizeof(configuration))
+        memset(&replica, 0, sizeof(replica))
+        m.group = <uint32_t>self.host.replicas.size
+        for i in range(wal_recovered_count(self.host.wal)):
+            if wal_recovered(self.host.wal, i).group == m.group:
+                found = wal_recovered(self.host.wal, i)
+        m.id = self.host.directory.member_id
+        m.lease = lease_new()
+        m.applied = applied_new()
+        m.gauges = gauges_new()
+        m.events = &self.host.shared.events
+        m.events_wakeup = &self.host.shared.events_wakeup
+        m.max_unapplied_bytes = 64 << 20
+        m.roster = &self.host.neighbours.roster
+        m.connected_index = UINT64_MAX
+        m.next_read_id = (self.host.directory.start_counter << 40) + 1
+        replica.member = m
+        if not self.host.replicas.push(replica) or m.lease == NULL or m.applied == NULL or m.gauges == NULL:
+            raise MemoryError("no memory for a member")
+        # relaxed: no other thread is there yet
+        m.gauges.member_id.store(m.id, memory_order_relaxed)
+        m.snapshots.every = options.snapshot_every
+        m.transfer.hold_bytes = options.snapshot_hold_bytes
+        if machine is not None:
+            m.machine = machine.take()
+            if m.machine.self == NULL:
+                raise CoreError("machine", 1)   # another host was faster
+            if m.machine.evaluation != NULL:
+                m.machine.evaluation.limit(m.machine.self, options.max_memory_bytes, options.max_value_bytes)
+                self.host.replicas.data[m.group].evaluator = evaluator_new(m)
+                if self.host.replicas.data[m.group].evaluator == NULL:
+                    raise MemoryError("no memory for an evaluator")
+        else:
+            m.python.present = config.leader_applies_first = True
+            m.python.dumps = dumps
+            if dumps:
+                m.machine = python_face()
+            m.apply_queue = &self.host.shared.applies
+            m.apply_wakeup = &self.host.shared.applies_wakeup
+        if m.machine.evaluation == NULL:
+            config.max_entry_bytes = config.max_message_bytes
+        self.open_state(m, found, &chosen)
+        fill_ids(configuration.voters, &configuration.voters_count, voters)
+        fill_ids(configuration.learners, &configuration.learners_count, learners)
+        # What a snapshot says of members counts where it is later than the base.
+        if found.has_snapshot and found.snapshot.index <= base_index:
+            found.snapshot.configuration = configuration
+        if chosen.index > base_index:
+            configuration = chosen.configuration
+        else:
+            chosen.configuration = configuration
+            m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
+        if m.group != 0:        # there may be hundreds: they beat less often, but three times while others wait to stand
+            config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
+        config.nonce = random_word()
+        config.seed = ((self.host.directory.start_counter << 16) ^ <uint64_t>clock_now_ns()) + m.group
+        m.raft = raft_new(
+            &config, &found.hard, &configuration, &found.snapshot if found.has_snapshot else NULL, &found.entries,
+            chosen.index, m.lease, clock_now_ns())
+        if m.raft == NULL:
+            raise CoreError("raft", 2)
+        if chosen.index > m.raft.log.latest_snapshot.index and raft_note_snapshot(
+                m.raft, chosen.index, &configuration) != OK:
+            raise CoreError("raft", 2)
+        m.raft.configuration_index = max(m.raft.configuration_index, base_index)
+        timekeeper_open(m, self.host.directory)
+        if not python_open(m, chosen.index, found.hard.commit):
+            raise MemoryError("no memory for a member")
+        applied_publish(m.applied, chosen.index)
+        into.host = self.host
+        into.member = m
+        into.pid = self.pid
+        into.owner = None if into is self else self
+        into.lease = Lease.wrap(m.lease)
+        into.applied = AppliedIndex.wrap(m.applied)
+        into.fence = Fence.wrap(m.lease, m.applied)
+        return 0
+
+    cdef int open_network(
+            self, tuple reached, tuple listen, bint tells_address, TransportConfig* config, SecureContext tls) except -1:
+        cdef Identity* identity = &self.host.identity
+        cdef Replica* replica
+        cdef size_t i
+        cdef int error = 0
+        cdef bytes address, told
+        address, port = reached if listen is None else listen
+        config.listen_address = address
+        config.listen_port = port
+        config.start_counter = self.host.directory.start_counter
+        config.nonce = self.host.acquaintances.instance = random_word()
+        if tls is not None:
+            config.tls = tls.c
+        error = host_listen(self.host, config)
+        if error != 0:
+            raise CoreError("network", error, error, f"{address.decode()}:{port}")
+        self.port = transport_port(self.host.transport)
+        self.host.acquaintances.began_ns = clock_monotonic_ns()
+        identity.member = self.member
+        identity.replicas = &self.host.replicas
+        identity.transport = self.host.transport
+        identity.neighbours = &self.host.neighbours
+        identity.acquaintances = &self.host.acquaintances
+        identity.start_counter = self.host.directory.start_counter
+        told = written((reached[0], reached[1] or self.port))
+        if tells_address and roster_claim(
+                &self.host.neighbours.roster, self.member.id, config.start_counter, told, len(told)) == ROSTER_MALFORMED:
+            raise ValueError(f"{told!r} is no address of this member")
+        links_follow(&self.host.neighbours, &self.host.replicas, self.host.transport, clock_monotonic_ns())
+        for i in range(self.host.replicas.size):
+            replica = &self.host.replicas.data[i]
+            replica.member.transport = self.host.transport
+            replica.forwarder = forwarder_new(replica.member, self.host.transport, replica.evaluator, random_word())
+            if replica.forwarder == NULL:
+                raise MemoryError("no memory for a forwarder")
+        return 0
+
+    cdef int open_fronts(self, tuple fronts) except -1:
+        cdef HostPlace place
+        cdef FrontEnd front
+        if len(fronts) > MOST_FRONT_ENDS:
+            raise ValueError("too many front ends")
+        place.epoll_fd = self.host.epoll_fd
+        place.wakeup = &self.host.shared.wakeup
+        place.member = self.member
+        place.forwarder = self.host.replicas.data[0].forwarder
+        place.evaluator = self.host.replicas.data[0].evaluator
+        place.transport = self.host.transport
+        for front in fronts:
+            place.number = self.host.fronts_count
+            front.open(&place, &self.host.fronts[place.number])
+            self.host.fronts_count += 1
+        return 0
+
+    def __dealloc__(self):
+        if self.host == NULL or getpid() != self.pid:
+            return  # a forked child owns none of it: neither threads nor sockets, and it shares the parent's epoll
+        # acquire: the threads that were started, by whichever thread that was
+        if self.running.load(memory_order_acquire):
+            with nogil:
+                host_stop(self.host, True)
+        host_free(self.host)
+
+    # ---- life
+
+    def start(self) -> None:
+        """Start the threads. Once."""
+        cdef int code
+        self.check_fork()
+        with nogil:
+            code = host_start(self.host)
+        if code != 0:
+            raise OSError(code, "the host's threads could not be started")
+        # release: pairs with the exchange in `close`
+        self.running.store(1, memory_order_release)
+
+    def close(self, bint at_once, int64_t limit_ns=-1) -> None:
+        """End every thread and answer everybody. Of several callers one does it, the others return at once.
+
+        A graceful end takes `limit_ns` at most; negative: what the options say.
+        """
+        self.check_fork()
+        # release: who is refused a submission by the closed queue learns why
+        self.host.shared.closed.store(1, memory_order_release)
+        # acq_rel: the threads are joined once, by who took the 1 away, and after all that their starter did
+        if self.running.exchange(0, memory_order_acq_rel) == 0:
+            return
+        if limit_ns >= 0:
+            self.host.config.shutdown_limit_ns = limit_ns  # read by the loop once it sees that it must stop
+        with nogil:
+            host_stop(self.host, at_once)
+        wakeup_notify(&self.host.shared.applies_wakeup)
+
+    def hurry(self) -> None:
+        """Make an end that another thread waits for in `close` come at once. Harmless at any other time after it."""
+        self.check_fork()
+        # release: as in host_stop
+        self.host.shared.stopping.store(2, memory_order_release)
+        loop_wakeup_notify(&self.host.shared.wakeup)
+
+    cdef void let_go(self) noexcept:
+        """In a forked child: close what would keep the directory locked and the ports taken after the parent's end.
+
+        Only what never changes while the host lives: the loop may have been at anything else in the moment of the fork.
+        """
+        cdef uint32_t i
+        # acquire: what was closed before is not closed twice
+        if self.host == NULL or self.host.shared.closed.load(memory_order_acquire):
+            return
+        if self.host.directory != NULL:
+            close(self.host.directory.lock_fd)
+        if self.host.transport != NULL:
+            close(self.host.transport.listen_fd)
+        for i in range(self.host.fronts_count):
+            self.host.fronts[i].let_go(self.host.fronts[i].self)
+
+    cdef void* pop(self, Queue* queue) noexcept:
+        cdef void* item
+        with cython.critical_section(self):
+            item = popped(queue)
+        return item
+
+    def set_credentials(self, SecureContext members_tls, SecureContext clients_tls) -> bool:
+        """Others than it was opened with, for the connections that come; None changes nothing. False: try again later."""
+        cdef Submission* s
+        self.check_fork()
+        s = <Submission*>calloc(1, sizeof(Submission))
+        if s == NULL:
+            return False
+        s.kind = SUBMIT_CREDENTIALS
+        if members_tls is not None:
+            s.members_tls = tls_context_retain(members_tls.c)
+        if clients_tls is not None:
+            s.clients_tls = tls_context_retain(clients_tls.c)
+        if host_submit(self.host, s):
+            return True
+        submission_free(s)
+        return False
+
+    @staticmethod
+    def encode_change(list changes not None, int transition, bint single) -> bytes:
+        """A change of membership as the payload of a CHANGE: [(kind, member id, context), ...] in the order that counts.
+
+        Kinds and transitions are those of `_raft/types.pxd`; `single`: one change that never makes a joint configuration.
+        """
+        cdef ConfChange change
+        cdef Blob* encoded
+        cdef bytes context
+        cdef int code = OK, i
+        cdef tuple fixed = tuple(changes)     # nobody else changes it, and it keeps the contexts
+        memset(&change, 0, sizeof(change))
+        if len(fixed) > MAX_CHANGES:
+            raise ValueError(f"more than {MAX_CHANGES} changes at once")
+        change.transition = transition
+        change.is_v1 = single
+        change.count = len(fixed)
+        for i, (kind, id, context) in enumerate(fixed):
+            change.changes[i].kind = kind
+            change.changes[i].id = id
+            change.changes[i].context = context
+            change.changes[i].context_bytes = len(context)
+        if conf_change_check(&change) != OK:
+            raise ValueError("no change that a group can make")
+        encoded = conf_change_encode(&change, &code)
+        if encoded == NULL:
+            if code != OK:
+                raise MemoryError("no memory for a change")
+            return b""
+        try:
+            return PyBytes_FromStringAndSize(encoded.bytes(), encoded.size)
+        finally:
+            blob_release(encoded)
+
+    def standing(self, int64_t deadline_ns) -> bytes | None:
+        """The facts for `tenure.engine.membership_status`. None: the time is up, or the member has stopped."""
+        outcome = self.call(SUBMIT_MEMBERSHIP_STATUS, None, 0, deadline_ns)
+        return None if outcome is None or outcome[0] != OK else outcome[4]
+
+    def assign(self, uint64_t peer, uint64_t instance, uint64_t member_id) -> None:
+        """Tell a blank peer, while it is this instance of itself, that the group knows it as `member_id` from now on."""
+        self.call(SUBMIT_ASSIGN, struct.pack("<IIQQ", self.member.group, 0, instance, member_id), peer, -1)
+
+    def meet(self, uint64_t id, bytes address not None, int64_t deadline_ns) -> None:
+        """Ask the host at this address who it is, which may become member `id`; `standing` and `peers` tell what it says."""
+        self.call(SUBMIT_MEET, address, id, deadline_ns)
+
+    def peers(self, int64_t deadline_ns) -> list | None:
+        """How it goes with each peer (see `decode_peers`); None when the deadline passed or the member has stopped."""
+        outcome = self.call(SUBMIT_PEERS, None, 0, deadline_ns)
+        if outcome is None or outcome[0] != OK or outcome[4] is None:
+            return None
+        return decode_peers(outcome[4])
+
+    # ---- events and numbers
+
+    def next_event(self, int64_t deadline_ns) -> tuple | None:
+        """(kind, role, term, leader, code, group), or None when the deadline passed."""
+        cdef void* item = self.pop(&self.host.shared.events)
+        cdef Event* event
+        if item == NULL:
+            with nogil:
+                wakeup_wait(&self.host.shared.events_wakeup, deadline_ns)
+            item = self.pop(&self.host.shared.events)
+            if item == NULL:
+                return None
+        event = <Event*>item
+        try:
+            return event.kind, event.role, event.term, event.leader, event.code, event.group
+        finally:
+            free(event)

@@ -1,0 +1,31 @@
+"""The Python edge of a state machine written in Python; see `machine_edge.pyx`."""
+
+from libc.stdint cimport uint32_t, uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._host.member cimport ApplyBatch
+from tenure._host.python.host_core cimport HostCore
+from tenure._host.submissions cimport Submission
+from tenure._storage.directory cimport Directory
+from tenure._storage.snapshot_file cimport SnapshotSource
+
+
+cdef class SnapshotPieces:
+    cdef SnapshotSource* source     # until the end
+    cdef Vec[char] chunk
+    cdef size_t at                  # bytes of the chunk that were read
+
+    cdef bytes take(self, uint64_t size)
+
+
+cdef class MachineEdge:
+    cdef HostCore core
+    cdef Directory place            # a copy: the host's own is gone when it has stopped
+    cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
+    cdef uint64_t first_term
+    cdef uint32_t generation        # of the batch that was taken last
+    cdef bint raised                # nothing more of this generation is wanted
+
+    cdef ApplyBatch* pop(self) noexcept
+    cdef Submission* prepare(self, int kind, uint64_t argument) except NULL
+    cdef int submit(self, Submission* submission) except -1

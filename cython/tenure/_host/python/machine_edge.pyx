@@ -1,0 +1,260 @@
+"""What the thread of a state machine written in Python takes from the host, and gives back: `MachineEdge`.
+
+One thread uses it: it takes batches, applies them, and says what came of them, in that order. Whatever it says belongs to the
+generation of the batch that it took last; the loop passes over what is of an older one. Everything here returns without waiting
+for the loop, but for `next_work`, which waits for something to do, and for room in a full queue.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport int64_t, uint64_t
+from libc.stdlib cimport calloc
+from libc.string cimport memcpy, memset
+from libcpp.atomic cimport memory_order_acquire
+
+from tenure._core.blob cimport Blob, blob_new
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.wakeup cimport wakeup_wait
+from tenure._host.member cimport BATCH_DUMP, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch
+from tenure._host.python.host_core cimport HostCore
+from tenure._host.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
+from tenure._host.submissions cimport (
+    SUBMIT_APPLIED, SUBMIT_DUMPED, SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
+)
+from tenure._raft.types cimport Entry
+from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
+from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot_read, snapshot_source_close
+
+from tenure.errors import InvalidArgument
+
+ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
+
+
+cdef object foreign():
+    return InvalidArgument("state_machine: the directory holds the state of another kind of machine", field="state_machine")
+
+
+@cython.final
+cdef class SnapshotPieces:
+    """The pieces of one snapshot, read from its file as they are asked for: each as it was when the machine gave it.
+
+    Raises StorageError, and its kinds, for a file that is damaged or gone; InvalidArgument for one of another kind of machine.
+    """
+
+    def __cinit__(self, MachineEdge edge not None, uint64_t index, uint64_t term):
+        cdef SnapshotName name
+        cdef StorageError error
+        cdef uint64_t magic = 0
+        cdef bytes head
+        memset(&error, 0, sizeof(error))
+        name.index = index
+        name.term = term
+        with nogil:
+            self.source = snapshot_open(&edge.place, edge.core.member.group, &name, &error)
+        if self.source == NULL:
+            raise storage_exception(&error)
+        head = self.take(8)
+        if head is not None:
+            memcpy(&magic, <const char*>head, 8)
+        if magic != PIECES_MAGIC:
+            raise foreign()
+
+    def __dealloc__(self):
+        if self.source != NULL:
+            snapshot_source_close(self.source)
+        self.chunk.release()
+
+    def __iter__(self):
+        return self
+
+    def __next__(self) -> bytes:
+        cdef uint64_t size = 0
+        cdef bytes piece, head = self.take(8)
+        if head is None:
+            raise StopIteration
+        memcpy(&size, <const char*>head, 8)
+        piece = self.take(size) if size else b""
+        if piece is None:
+            raise foreign()
+        return piece
+
+    cdef bytes take(self, uint64_t size):
+        """The next bytes, at least one; None where the file ends before."""
+        cdef bytes taken = None
+        cdef char* into = NULL
+        cdef uint64_t got = 0, part
+        cdef int code
+        while got < size or taken is None:
+            if self.at == self.chunk.size:
+                if self.source == NULL:
+                    return None
+                with nogil:
+                    code = snapshot_read(self.source, &self.chunk)
+                if code != STORAGE_OK:
+                    raise storage_exception(&self.source.error)
+                self.at = 0
+                if self.chunk.size == 0:
+                    snapshot_source_close(self.source)
+                    self.source = NULL
+                    return None
+            if taken is None:
+                taken = PyBytes_FromStringAndSize(NULL, size)
+                into = taken
+            part = min(size - got, <uint64_t>(self.chunk.size - self.at))
+            memcpy(into + got, self.chunk.data + self.at, part)
+            self.at += part
+            got += part
+        return taken
+
+
+cdef Blob* blob_of(bytes data) except NULL:
+    cdef Blob* blob
+    if len(data) > 0xFFFFFFF0:
+        raise OverflowError("an answer of 4 GiB or more")
+    blob = blob_new(data, len(data))
+    if blob == NULL:
+        raise MemoryError("no memory for an answer")
+    return blob
+
+
+@cython.final
+cdef class MachineEdge:
+    """The thread's side of a host whose state machine is written in Python."""
+
+    def __cinit__(self, HostCore core not None):
+        """Before the host is started."""
+        self.core = core
+        self.place = core.host.directory[0]
+        self.first_index = core.member.snapshots.latest.index
+        self.first_term = core.member.snapshots.latest.term
+
+    def start_with(self) -> tuple | None:
+        """The snapshot that this member begins with, if there is any: its index, and its pieces."""
+        if self.first_index == 0:
+            return None
+        return self.first_index, SnapshotPieces(self, self.first_index, self.first_term)
+
+    # ---- what to do
+
+    cdef ApplyBatch* pop(self) noexcept:
+        """The next batch that still counts."""
+        cdef ApplyBatch* batch
+        while True:
+            batch = <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
+            if batch == NULL or batch.generation != self.generation or not self.raised:
+                return batch
+            apply_batch_free(batch)
+
+    def next_work(self, int64_t deadline_ns) -> tuple | None:
+        """(kind, what to do); None when the deadline passed or the host closed.
+
+        ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is passed over.
+        DUMP: None. RESTORE: (index, term, whether the machine goes back by it); index 0: to what it was at first.
+        """
+        cdef ApplyBatch* batch = self.pop()
+        cdef list entries = []
+        cdef Entry* entry
+        cdef size_t i
+        if batch == NULL:
+            with nogil:
+                wakeup_wait(&self.core.host.shared.applies_wakeup, deadline_ns)
+            batch = self.pop()
+            if batch == NULL:
+                return None
+        try:
+            if batch.generation != self.generation:
+                self.generation = batch.generation
+                self.raised = False
+            if batch.kind == BATCH_DUMP:
+                return DUMP, None
+            if batch.kind == BATCH_RESTORE:
+                return RESTORE, (batch.index, batch.term, bool(batch.back))
+            for i in range(batch.entries.size):
+                entry = &batch.entries.data[i]
+                entries.append((
+                    entry.index, entry.term, entry.kind,
+                    None if entry.data == NULL else PyBytes_FromStringAndSize(entry.data.bytes(), entry.data.size),
+                ))
+            return ENTRIES, entries
+        finally:
+            apply_batch_free(batch)
+
+    def pieces(self, uint64_t index, uint64_t term) -> SnapshotPieces:
+        """What a RESTORE names."""
+        return SnapshotPieces(self, index, term)
+
+    # ---- what came of it
+
+    cdef Submission* prepare(self, int kind, uint64_t argument) except NULL:
+        cdef Submission* s = <Submission*>calloc(1, sizeof(Submission))
+        if s == NULL:
+            raise MemoryError("no memory for a submission")
+        s.kind = kind
+        s.group = self.core.member.group
+        s.argument = argument
+        s.generation = self.generation
+        return s
+
+    cdef int submit(self, Submission* s) except -1:
+        while not host_submit(self.core.host, s):
+            # acquire: `close` says so before it closes the queue
+            if self.core.host.shared.closed.load(memory_order_acquire):
+                submission_free(s)
+                return 0
+            with nogil:
+                wakeup_wait(&self.core.host.shared.applies_wakeup, clock_monotonic_ns() + 1000000)
+        return 0
+
+    def applied(self, uint64_t index, list results not None) -> None:
+        """Everything up to `index` is applied.
+
+        `results`: for each of the last entries, in order, None, bytes, or the reason for a refusal, again as bytes, in a tuple.
+        """
+        cdef tuple fixed = tuple(results)     # nobody else changes it
+        cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
+        cdef Py_ssize_t i
+        cdef bint refused
+        try:
+            s.results = <Applied*>calloc(len(fixed) + 1, sizeof(Applied))
+            if s.results == NULL:
+                raise MemoryError("no memory for results")
+            s.results_count = len(fixed)
+            for i in range(len(fixed)):
+                refused = isinstance(fixed[i], tuple)
+                s.results[i].code = OUTCOME_REFUSED if refused else OUTCOME_OK
+                if fixed[i] is not None:
+                    s.results[i].value = blob_of(fixed[i][0] if refused else fixed[i])
+        except BaseException:
+            submission_free(s)
+            raise
+        self.submit(s)
+
+    def went_wrong(self, uint64_t index) -> None:
+        """The machine raised over the command at `index`; 0: over one of several. Its state is not to be relied on."""
+        self.raised = True
+        self.submit(self.prepare(SUBMIT_RAISED, index))
+
+    def dumped(self, uint64_t index, list pieces) -> None:
+        """The snapshot that was asked for, everything up to `index` applied; None: it could not be taken."""
+        cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
+        cdef bytes piece
+        try:
+            if pieces is not None:
+                s.dump = pieces_new()
+                for piece in pieces:
+                    if s.dump == NULL or not pieces_add(s.dump, piece, len(piece)):
+                        raise MemoryError("no memory for a snapshot")
+        except BaseException:
+            submission_free(s)
+            raise
+        self.submit(s)
+
+    def hashed(self, uint64_t index, uint64_t state_hash) -> None:
+        """The hash of the state at `index`."""
+        cdef Submission* s = self.prepare(SUBMIT_HASHED, index)
+        s.hash = state_hash
+        self.submit(s)
+
+    def fail(self, int code) -> None:
+        """The machine cannot go on: stop the member."""
+        self.submit(self.prepare(SUBMIT_FAIL, code))

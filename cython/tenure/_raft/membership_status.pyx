@@ -1,0 +1,229 @@
+"""How a member stands to its group (lease rules 9 to 11): pure looks at its state, and the entry that begins every log.
+
+A *founder* is listed as a voter and has no entry yet. It is *blank* while it has not voted either: the founding vote leaves
+the digest of its list behind, which outlives the term that the vote itself is forgotten with. A member is *behind its word*
+when somebody remembers an acknowledgement of an entry that its log ends before, compared like votes: term, then index.
+
+    founding entry   nonce u64 | voters u16 | learners u16 | their ids, u64 each       little-endian
+
+Everybody has the configuration of this entry as soon as he stores it, whatever his settings say: newcomers start with none.
+"""
+
+from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcpy, memset
+
+from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._raft.changer cimport configuration_is_sane, ids_contain
+from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, guard_on
+from tenure._raft.log cimport log_last_index, log_last_term, log_term
+from tenure._raft.promise cimport promise_forgotten
+from tenure._raft.state cimport Progress, Raft
+from tenure._raft.types cimport (
+    ENTRY_FOUNDING,
+    ERR_BAD_CHANGE,
+    FOUNDERS_LOST_DISK,
+    MAX_MEMBERS,
+    NO_MEMBER,
+    OK,
+    REFUSED_NOT,
+    Configuration,
+    Entry,
+    Refusal,
+)
+
+cdef enum:
+    HEADER_BYTES = 12
+
+
+cdef bint raft_is_founding(const Raft* r) noexcept nogil:
+    return (
+        r.config.found_by_all
+        and log_last_index(&r.log) == 0
+        and r.founders != FOUNDERS_LOST_DISK
+        and ids_contain(r.configuration.voters, r.configuration.voters_count, r.config.id)
+    )
+
+
+cdef bint is_founding(const Raft* r) noexcept nogil:
+    return raft_is_founding(r) and guard_on(r.config.guards_off, GUARD_FOUNDED_BY_ALL)
+
+
+cdef bint is_first_founder(const Raft* r) noexcept nogil:
+    return r.configuration.voters_count > 0 and r.configuration.voters[0] == r.config.id
+
+
+cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil:
+    cdef const Progress* p
+    cdef int32_t count = 0
+    cdef size_t i
+    if not raft_is_founding(r):
+        return 0
+    if not is_first_founder(r):
+        ids[0] = r.configuration.voters[0]
+        return 1
+    for i in range(r.progress.size):
+        p = &r.progress.data[i]
+        if p.id != r.config.id and not p.is_learner and p.agreed == 0:
+            ids[count] = p.id
+            count += 1
+    return count
+
+
+cdef bint raft_is_blank(const Raft* r) noexcept nogil:
+    return r.founders <= FOUNDERS_LOST_DISK and log_last_index(&r.log) == 0
+
+
+cdef bint raft_is_behind(const Raft* r) noexcept nogil:
+    return r.word_term != 0
+
+
+cdef const Progress* find(const Raft* r, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(r.progress.size):
+        if r.progress.data[i].id == id:
+            return &r.progress.data[i]
+    return NULL
+
+
+cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil:
+    cdef const Progress* p = find(r, id)
+    return REFUSED_NOT if p == NULL else <Refusal>p.refusal
+
+
+cdef bint raft_word_of(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil:
+    cdef const Progress* p = find(r, id)
+    if p == NULL or p.word_term == 0:
+        return False
+    term[0] = p.word_term
+    index[0] = p.word_index
+    return True
+
+
+# ---- words
+
+cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+    cdef uint64_t last_term = log_last_term(&r.log)
+    return term > last_term or (term == last_term and index > log_last_index(&r.log))
+
+
+cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+    """Beside the entries a vote may be forgotten, and a promise to the leader of that time."""
+    if r.term == term and r.vote == NO_MEMBER:
+        r.vote = r.config.id    # it was somebody's
+    if r.word_term == 0:
+        promise_forgotten(r)
+    if term > r.word_term or (term == r.word_term and index > r.word_index):
+        r.word_term = term
+        r.word_index = index
+
+
+cdef void word_remember(Raft* r, Progress* p) noexcept nogil:
+    cdef uint64_t term
+    if not log_term(&r.log, p.match, &term):
+        return
+    if term > p.word_term or (term == p.word_term and p.match > p.word_index):
+        p.word_term = term
+        p.word_index = p.match
+
+
+cdef void word_fulfilled(Raft* r) noexcept nogil:
+    """With an entry of the present leader's own term everything is here that was committed when it was elected, also what
+    nobody remembers that this member acknowledged."""
+    if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
+        return
+    r.word_term = r.word_index = 0
+    if r.vote == NO_MEMBER:
+        r.vote = r.lead             # its vote in this term may be among what it forgot
+
+
+# ---- the founding entry
+
+cdef bint founding_is_unapplied(const Raft* r) noexcept nogil:
+    return (
+        r.log.offset == 0 and r.configuration_index == 0 and r.log.entries.size != 0
+        and r.log.entries.data[0].kind == ENTRY_FOUNDING
+    )
+
+
+cdef uint64_t mixed(uint64_t digest, uint64_t number) noexcept nogil:
+    """FNV-1a over the bytes of a number."""
+    for _ in range(8):
+        digest = (digest ^ (number & 255)) * <uint64_t>0x100000001B3
+        number >>= 8
+    return digest
+
+
+cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
+    cdef uint64_t digest = <uint64_t>0xCBF29CE484222325
+    cdef int32_t i
+    for i in range(c.voters_count):
+        digest = mixed(digest, c.voters[i])
+    digest = mixed(digest, 0)   # nobody's id: where the learners begin
+    for i in range(c.learners_count):
+        digest = mixed(digest, c.learners[i])
+    return digest if digest > FOUNDERS_LOST_DISK else 2
+
+
+cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil:
+    cdef uint16_t counts[2]
+    cdef Blob* blob = blob_new(
+        NULL, <uint32_t>(HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count)))
+    cdef char* at
+    if blob == NULL:
+        return NULL
+    counts[0] = <uint16_t>founders.voters_count
+    counts[1] = <uint16_t>founders.learners_count
+    at = blob.bytes()
+    memcpy(at, &nonce, 8)
+    memcpy(at + 8, counts, 4)
+    memcpy(at + HEADER_BYTES, founders.voters, 8 * <size_t>counts[0])
+    memcpy(at + HEADER_BYTES + 8 * counts[0], founders.learners, 8 * <size_t>counts[1])
+    return blob
+
+
+cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil:
+    cdef uint16_t counts[2]
+    cdef const char* at
+    memset(founders, 0, sizeof(Configuration))
+    if entry.kind != ENTRY_FOUNDING or entry.data == NULL or entry.data.size < HEADER_BYTES:
+        return ERR_BAD_CHANGE
+    at = entry.data.bytes()
+    memcpy(counts, at + 8, 4)
+    if counts[0] == 0 or counts[0] > MAX_MEMBERS or counts[1] > MAX_MEMBERS:
+        return ERR_BAD_CHANGE
+    if entry.data.size != <uint32_t>(HEADER_BYTES + 8 * (counts[0] + counts[1])):
+        return ERR_BAD_CHANGE
+    if nonce != NULL:
+        memcpy(nonce, at, 8)
+    founders.voters_count = counts[0]
+    founders.learners_count = counts[1]
+    memcpy(founders.voters, at + HEADER_BYTES, 8 * <size_t>counts[0])
+    memcpy(founders.learners, at + HEADER_BYTES + 8 * counts[0], 8 * <size_t>counts[1])
+    return OK if configuration_is_sane(founders) else ERR_BAD_CHANGE
+
+
+cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1:
+    cdef uint64_t last = 0, member
+    count[0] = 0
+    for member in sorted(ids):
+        if member == 0 or member == last or count[0] == MAX_MEMBERS:
+            raise ValueError(f"members must be different, not 0, and at most {MAX_MEMBERS}: {ids}")
+        into[count[0]] = member
+        count[0] += 1
+        last = member
+    return 0
+
+
+def founding_payload(uint64_t nonce, voters, learners=()) -> bytes:
+    """The data of a group's first entry, for tools that write a new log."""
+    cdef Configuration founders
+    memset(&founders, 0, sizeof(Configuration))
+    fill_ids(founders.voters, &founders.voters_count, voters)
+    fill_ids(founders.learners, &founders.learners_count, learners)
+    cdef Blob* blob = founding_encode(nonce, &founders)
+    if blob == NULL:
+        raise MemoryError
+    try:
+        return blob.bytes()[:blob.size]
+    finally:
+        blob_release(blob)

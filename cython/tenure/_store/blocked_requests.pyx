@@ -1,0 +1,224 @@
+"""See `blocked_requests.pxd`."""
+
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport free, malloc
+from libc.string cimport memcmp, memcpy
+
+
+cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
+    uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
+
+
+cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
+    """Of the first waiter whose ticket is not below."""
+    cdef size_t low = 0, high = w.waiters.size, middle
+    while low < high:
+        middle = (low + high) // 2
+        if w.waiters.data[middle].ticket < ticket:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef size_t place_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
+    """Of the first that is not below."""
+    cdef size_t low = 0, high = w.keys.size, middle
+    cdef const WaitedKey* one
+    while low < high:
+        middle = (low + high) // 2
+        one = &w.keys.data[middle]
+        if one.digest < digest or (one.digest == digest and one.ticket < ticket):
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef char* keep(char* at, Key* into, Key bytes) noexcept nogil:
+    if bytes.size:
+        memcpy(at, bytes.bytes, bytes.size)
+    into.bytes = at
+    into.size = bytes.size
+    return at + bytes.size
+
+
+cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogil:
+    cdef size_t size = sizeof(Waiter) + count * sizeof(Key) + note.size
+    cdef Waiter* waiter
+    cdef char* at
+    cdef uint32_t i
+    for i in range(count):
+        size += keys[i].size
+    waiter = <Waiter*>malloc(size)
+    if waiter == NULL:
+        return NULL
+    waiter.id = 0
+    waiter.keys = <Key*>(waiter + 1)
+    waiter.count = count
+    at = <char*>(waiter.keys + count)
+    for i in range(count):
+        at = keep(at, &waiter.keys[i], keys[i])
+    keep(at, &waiter.note, note)
+    return waiter
+
+
+cdef bint blocked_add(
+        BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint even_gone, uint32_t database, const Key* keys,
+        uint32_t count, Key note) noexcept nogil:
+    cdef Waiter* waiter
+    cdef WaitedKey one
+    cdef uint32_t i
+    if not w.keys.reserve(w.keys.size + count) or not w.waiters.reserve(w.waiters.size + 1):
+        return False
+    waiter = waiter_new(keys, count, note)
+    if waiter == NULL:
+        return False
+    waiter.ticket = one.ticket = ticket
+    waiter.until_ms = until_ms
+    waiter.even_gone = even_gone
+    waiter.database = database
+    one.waiter = waiter
+    for i in range(count):
+        one.digest = digest_bytes(keys[i].bytes, keys[i].size, database)
+        one.which = i
+        w.keys.insert(place_of_key(w, one.digest, ticket), one)
+    w.waiters.insert(place_of_ticket(w, ticket), waiter)
+    w.earliest_ms = min(w.earliest_ms, until_ms) if w.waiters.size > 1 else until_ms
+    w.even_gone += even_gone
+    return True
+
+
+cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
+    cdef size_t at = place_of_ticket(w, ticket)
+    cdef WaitedKey one
+    if at == w.waiters.size or w.waiters.data[at].ticket != ticket:
+        return True
+    one.digest = id
+    one.ticket = ticket
+    one.waiter = w.waiters.data[at]
+    one.which = BY_ID
+    if not w.keys.insert(place_of_key(w, id, ticket), one):
+        return False
+    one.waiter.id = id
+    return True
+
+
+cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
+    """It does not wait any more."""
+    cdef Waiter* waiter = w.waiters.data[at]
+    cdef uint64_t digest
+    cdef uint32_t i
+    for i in range(waiter.count):
+        digest = digest_bytes(waiter.keys[i].bytes, waiter.keys[i].size, waiter.database)
+        w.keys.remove(place_of_key(w, digest, waiter.ticket))
+    if waiter.id:
+        w.keys.remove(place_of_key(w, waiter.id, waiter.ticket))
+    w.waiters.remove(at)
+    w.even_gone -= waiter.even_gone
+    return waiter
+
+
+cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil:
+    cdef size_t at = place_of_ticket(w, ticket)
+    if at < w.waiters.size and w.waiters.data[at].ticket == ticket:
+        free(take_out(w, at))
+
+
+cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil:
+    cdef uint64_t digest = digest_bytes(key.bytes, key.size, database)
+    cdef size_t i = place_of_key(w, digest, 0)
+    cdef Waiter* waiter
+    while i < w.keys.size and w.keys.data[i].digest == digest:
+        waiter = w.keys.data[i].waiter
+        if waiter.note.size == note.size and memcmp(waiter.note.bytes, note.bytes, note.size) == 0:
+            waiter.until_ms = w.earliest_ms = WITHDRAWN
+        i += 1
+
+
+cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
+    cdef size_t i
+    for i in range(w.waiters.size):
+        free(w.waiters.data[i])
+    free(w.named)
+    w.named = NULL
+    w.waiters.release()
+    w.keys.release()
+    w.signals.release()
+    w.even_gone = 0
+
+
+# ------------------------------------------------------------------------------------------------------------- signals
+
+cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
+    cdef Signal fresh
+    cdef size_t i = place_of_key(w, digest, 0)
+    if i == w.keys.size or w.keys.data[i].digest != digest:
+        return
+    for i in range(w.signals.size):
+        if w.signals.data[i].digest == digest:
+            w.signals.data[i].named = 0
+            return
+    fresh.digest = digest
+    fresh.named = 0
+    w.signals.push(fresh)
+
+
+cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil:
+    blocked_signal(w, digest_bytes(key.bytes, key.size, database))
+
+
+cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil:
+    cdef size_t i
+    for i in range(w.keys.size):
+        if w.keys.data[i].waiter.database == database and (i == 0 or w.keys.data[i - 1].digest != w.keys.data[i].digest):
+            blocked_signal(w, w.keys.data[i].digest)
+
+
+cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil:
+    cdef Signal* first
+    cdef size_t at
+    while w.signals.size:
+        first = &w.signals.data[0]
+        at = place_of_key(w, first.digest, first.named + 1)
+        if at < w.keys.size and w.keys.data[at].digest == first.digest:
+            return &w.keys.data[at]
+        w.signals.remove(0)
+    return NULL
+
+
+cdef uint64_t name(BlockedRequests* w, size_t at, bint over) noexcept nogil:
+    free(w.named)
+    w.named = take_out(w, at)
+    w.over = over
+    return w.named.ticket
+
+
+cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
+    w.signals.data[0].named = key.ticket
+    return name(w, place_of_ticket(w, key.ticket), False)
+
+
+cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
+    w.signals.data[0].named = key.ticket
+
+
+cdef void blocked_drop(BlockedRequests* w) noexcept nogil:
+    w.signals.remove(0)
+
+
+cdef uint64_t blocked_name_late(BlockedRequests* w, int64_t now_ms) noexcept nogil:
+    cdef int64_t earliest_ms = INT64_MAX
+    cdef size_t i
+    if w.waiters.size == 0 or w.earliest_ms > now_ms:
+        return 0
+    for i in range(w.waiters.size):
+        if w.waiters.data[i].until_ms <= now_ms:
+            return name(w, i, True)
+        earliest_ms = min(earliest_ms, w.waiters.data[i].until_ms)
+    w.earliest_ms = earliest_ms
+    return 0
+
+
+cdef const Waiter* blocked_named(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
+    return w.named if w.named != NULL and w.named.ticket == ticket else NULL

@@ -1,0 +1,80 @@
+"""Requests that may be made again when nobody knows what became of them, and are carried out once: rule 10 in
+docs/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
+
+Each client has a *session*, a random number, and counts its requests. What the leader answers to one that changed
+something is kept in the state, in the same batch, and a repetition gets it from there, wherever it arrives.
+
+One that changed nothing leaves nothing, and is judged anew: a deletion of what came in between deletes it. So a client that
+repeats a request listens to the last attempt alone. Forwarders do (a late answer finds no slot), and so do clients that repeat
+on a new connection.
+
+The requests of one connection have an order. A repetition that was judged anew after a later request of its connection took
+effect would see that: a pipeline's LRANGE would miss the list that its DEL has taken away. So such numbers name their
+connection (`number_in_line`), and then the repetition is refused. What the first sending answered is lost, and its outcome
+unknown. Numbers without a connection have no order among each other.
+
+Two processes may come to share a session, as copies of one: then both give the same number to different requests. The numbers
+of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second one is refused. To builds
+that do not look at it this is a number like any other.
+
+    request    language u8 = 3, session u64, then numbers (codec.pxd): number, below; a request in another language
+    state      of the group's own database: key "once" and the session;
+               a hash: number u64 (highest byte first) -> answer, `below` of the same request u64
+
+`below`: the session has the outcome of everything that it numbered lower, and what was kept of it goes. It never falls from one
+number to the next, so the last answer tells what is over: a copy that comes later still is refused. A session ends a day after
+the last answer that was kept; nobody repeats a request for longer than REPEATED_MS.
+"""
+
+from libc.stdint cimport UINT32_MAX, uint32_t, uint64_t
+from libc.string cimport memcpy, memset
+
+from tenure._core.blob cimport Blob, blob_new
+from tenure._core.vec cimport Vec
+from tenure._store.codec cimport put_number
+
+cdef enum:
+    LINE_BITS = 16
+    DIGEST_BITS = 24
+    HEAD_NAME = 3               # the language (machine.pxd)
+    HEAD_BYTES = 9              # language and session
+    MOST_HEAD_BYTES = 29        # ... and two numbers
+    REPEATED_MS = 43200000      # after it may have been carried out, by a clock that counts while the machine is suspended
+
+cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
+    """The number of a request that stands in a line with others: those of one connection. A session has some 65,000 lines; two
+    connections that share one have more outcomes unknown, not wrong. No counter of a session without lines gets as far."""
+    return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
+
+
+cdef inline uint64_t number_for_client(uint64_t number, uint64_t digest) noexcept nogil:
+    return <uint64_t>1 << 61 | number << DIGEST_BITS | (digest & ((1 << DIGEST_BITS) - 1))
+
+
+cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below) noexcept nogil:
+    """What stands in front of the request; how many bytes that is. There is room for all of it."""
+    cdef Vec[char] out
+    memset(&out, 0, sizeof(out))
+    out.data = into
+    into[0] = HEAD_NAME
+    memcpy(into + 1, &session, sizeof(session))
+    out.size = HEAD_BYTES
+    put_number(&out, number)
+    put_number(&out, below)
+    return <uint32_t>out.size
+
+
+cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noexcept nogil:
+    """Null without memory."""
+    cdef Blob* whole = NULL
+    if <uint64_t>request.size + size <= <uint64_t>UINT32_MAX - sizeof(Blob):
+        whole = blob_new(NULL, request.size + size)
+    if whole != NULL:
+        memcpy(whole.bytes(), head, size)
+        memcpy(whole.bytes() + size, request.bytes(), request.size)
+    return whole
+
+
+cdef inline Blob* dedup_new(uint64_t session, uint64_t number, uint64_t below, Blob* request) noexcept nogil:
+    cdef char head[MOST_HEAD_BYTES]
+    return dedup_join(head, dedup_head(head, session, number, below), request)

@@ -1,0 +1,255 @@
+"""See `deduplication.pxd`. Importing this module teaches the store the language."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcpy, memset
+
+from tenure._core.evaluation cimport (
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
+)
+from tenure._core.vec cimport Vec
+from tenure._store.blocked_requests cimport blocked_forget, blocked_identify, blocked_signal
+from tenure._store.codec cimport Reader, take_number
+from tenure._store.effects cimport drop_element, end_of, key_find, put_element, set_end
+from tenure._store.elements cimport (
+    TYPE_HASH, Element, Walk, element_find, walk_back, walk_element, walk_first, walk_last, walk_seek,
+)
+from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
+from tenure._store.node cimport OWN_DATABASE, Item, Key
+from tenure._store.store cimport Deduplication, Store, store_changed, store_undo
+from tenure._store.versions cimport versions_save
+
+
+cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
+    uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
+
+
+cdef enum:
+    SESSION_MS = 86400000       # of what was kept last
+    RENEWED_MS = 3600000        # its end is put off when that is worth so much
+    DROPPED = 16                # answers at a time: more than come, and never many in one unit
+
+
+cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
+    """Eight bytes that order like the number."""
+    cdef int i
+    for i in range(8):
+        into[i] = <char>(number >> (56 - 8 * i))
+
+
+cdef inline uint64_t number_in(Key bytes) noexcept nogil:
+    cdef uint64_t number = 0
+    cdef uint32_t i
+    for i in range(bytes.size):
+        number = number << 8 | <uint8_t>bytes.bytes[i]
+    return number
+
+
+cdef inline Item* session_of(const Store* s, Key key) noexcept nogil:
+    return key_find(s.versions.base, &s.versions.head, OWN_DATABASE, key)
+
+
+cdef bint keep_end(Store* s, Key key) noexcept nogil:
+    cdef int64_t end_ms = s.head.now_ms + SESSION_MS
+    if end_of(session_of(s, key)) + RENEWED_MS > end_ms:
+        return True
+    return set_end(&s.head, OWN_DATABASE, key, end_ms)
+
+
+cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer) noexcept nogil:
+    """As a part of the unit that gave it. What the session needs no more goes."""
+    cdef char order[8]
+    cdef Key name, value
+    cdef Element first
+    cdef Walk w
+    in_order(number, order)
+    name.bytes = order
+    name.size = sizeof(order)
+    if not answer.reserve(answer.size + sizeof(below)):
+        return False
+    memcpy(answer.data + answer.size, &below, sizeof(below))        # behind it, for as long as it is being kept
+    value.bytes = answer.data
+    value.size = <uint32_t>(answer.size + sizeof(below))
+    if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
+        return False
+    for _ in range(DROPPED):
+        walk_first(&w, s.versions.base, session_of(s, key))
+        walk_element(&w, &first)
+        if number_in(first.key) >= below or number_in(first.key) == number:
+            return True
+        in_order(number_in(first.key), order)
+        if not drop_element(&s.head, OWN_DATABASE, key, name):
+            return False
+    return True
+
+
+cdef bint is_over(const Store* s, Key key, uint64_t number) noexcept nogil:
+    """Whether the session has its outcome, and this is a copy that was late."""
+    cdef const Item* item = session_of(s, key)
+    cdef uint64_t below
+    cdef Element last
+    cdef Walk w
+    if item == NULL:
+        return False
+    walk_last(&w, s.versions.base, item)
+    walk_element(&w, &last)
+    memcpy(&below, last.value.bytes + last.value.size - sizeof(below), sizeof(below))
+    return number < below
+
+
+cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
+    """Whether a later request of its line took effect. What was kept of those is all there: this one has no outcome yet."""
+    cdef const Item* item = session_of(s, key)
+    cdef uint64_t kept
+    cdef Element one
+    cdef Walk w
+    if item == NULL or number >> 62 != 1:
+        return False
+    walk_last(&w, s.versions.base, item)
+    while walk_element(&w, &one):
+        kept = number_in(one.key)
+        if kept <= number:
+            return False
+        if (kept ^ number) & ((1 << LINE_BITS) - 1) == 0:
+            return True
+        walk_back(&w)
+    return False
+
+
+cdef bint is_of_another(const Store* s, Key key, uint64_t number) noexcept nogil:
+    """Whether another request of a client had this number, and its answer is kept."""
+    cdef const Item* item = session_of(s, key)
+    cdef char order[8]
+    cdef Element kept
+    cdef Key name
+    cdef Walk w
+    if item == NULL or number >> 61 != 1:
+        return False
+    in_order(number >> DIGEST_BITS << DIGEST_BITS, order)
+    name.bytes = order
+    name.size = sizeof(order)
+    walk_seek(&w, s.versions.base, item, name)
+    return walk_element(&w, &kept) and number_in(kept.key) >> DIGEST_BITS == number >> DIGEST_BITS
+
+
+cdef bint take_kept(const Store* s, Key key, uint64_t number, Vec[char]* answer) noexcept nogil:
+    """Its answer, if it was carried out before."""
+    cdef const Item* item = session_of(s, key)
+    cdef char order[8]
+    cdef Element kept
+    cdef Key name
+    in_order(number, order)
+    name.bytes = order
+    name.size = sizeof(order)
+    if item == NULL or not element_find(s.versions.base, item, name, &kept):
+        return False
+    if answer.reserve(kept.value.size):
+        answer.size = kept.value.size - sizeof(uint64_t)
+        memcpy(answer.data, kept.value.bytes, answer.size)
+    return True
+
+
+# ---------------------------------------------------------------------------------------------------------- evaluating
+
+cdef inline Key session_key(Deduplication* o) noexcept nogil:
+    cdef Key key
+    key.bytes = o.name
+    key.size = sizeof(o.name)
+    return key
+
+
+cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
+    """By which all that wait with this request are found."""
+    return digest_bytes(<const char*>&o.number, sizeof(o.number), digest_bytes(o.name, sizeof(o.name), 0)) | 1
+
+
+cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer) noexcept nogil:
+    """What the request inside came to."""
+    if code != EVALUATION_DONE or not store_changed(s):
+        return code
+    if not keep_answer(s, session_key(o), o.number, o.below, answer):
+        store_undo(s, &o.before)
+        answer.clear()
+        return EVALUATION_NO_MEMORY
+    blocked_signal(&s.head.blocked, id_of(o))       # the same request may wait under another ticket: its answer is here
+    return code
+
+
+cdef Key take_head(const char* request, uint32_t size, uint64_t* number, uint64_t* below) noexcept nogil:
+    """The request inside; empty: it is none."""
+    cdef Reader r
+    cdef Key inside
+    inside.bytes = request
+    inside.size = 0
+    if size < HEAD_BYTES:
+        return inside
+    r.at = request + HEAD_BYTES
+    r.end = request + size
+    r.bad = False
+    number[0] = take_number(&r)
+    below[0] = take_number(&r)
+    if not r.bad and r.at != r.end and r.at[0] != LANGUAGE_DEDUPLICATED:
+        inside.bytes = r.at
+        inside.size = <uint32_t>(r.end - r.at)
+    return inside
+
+
+cdef int evaluate_deduplicated(
+        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
+    cdef Deduplication* o = &s.dedup
+    cdef Key inside = take_head(request, size, &o.number, &o.below)
+    cdef int code
+    if inside.size == 0:
+        return EVALUATION_MALFORMED
+    memcpy(o.name, b"once", 4)
+    memcpy(o.name + 4, request + 1, 8)
+    if take_kept(s, session_key(o), o.number, answer):
+        return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY
+    if is_over(s, session_key(o), o.number) or was_overtaken(s, session_key(o), o.number) or (
+            is_of_another(s, session_key(o), o.number)):
+        return EVALUATION_MALFORMED             # the forwarder that sent it twice reports an unknown outcome
+    versions_save(s.versions, &o.before)
+    code = evaluate_in(s, ticket, inside.bytes, inside.size, wall_ms, answer)
+    if code == EVALUATION_PAUSED:
+        o.paused_language = s.paused_language
+    elif code == EVALUATION_BLOCKED and not blocked_identify(&s.head.blocked, ticket, id_of(o)):
+        blocked_forget(&s.head.blocked, ticket)
+        return EVALUATION_NO_MEMORY
+    return end_request(s, o, code, answer)
+
+
+cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
+    """It changes nothing, so nothing of it is kept."""
+    cdef uint64_t number, below
+    cdef Key inside = take_head(request, size, &number, &below)
+    return inside.size != 0 and while_paused_in(s, inside.bytes, inside.size, answer)
+
+
+cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
+    s.paused_language = s.dedup.paused_language
+    return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer)
+
+
+def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
+    """A request that is carried out once, as the number `number` of a session that has all outcomes below `below`."""
+    cdef char head[MOST_HEAD_BYTES]
+    cdef uint32_t size = dedup_head(head, session, number, below)
+    return head[:size] + request
+
+
+def encode_for_client(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
+    """The same; another request with this number is refused."""
+    cdef uint64_t digest = digest_bytes(request, len(request), 0)
+    return encode(session, number_for_client(number, digest), number_for_client(below, 0), request)
+
+
+def in_line(uint64_t number, uint64_t line) -> int:
+    """The number of a request that has an order among those of its line."""
+    return number_in_line(number, line)
+
+
+cdef Language language
+memset(&language, 0, sizeof(language))
+language.evaluate = evaluate_deduplicated
+language.resume = resume_deduplicated
+language.beside = answer_while_paused
+add_language(LANGUAGE_DEDUPLICATED, &language)

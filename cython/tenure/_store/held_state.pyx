@@ -1,0 +1,147 @@
+"""A committed state that stays readable while others follow. For Python: bytes in, bytes out; any thread that has the GIL.
+
+A key has ended here once its end has passed by the group's time as this state knows it, so the same state says the same for
+ever, on every member.
+"""
+
+cimport cython
+from libc.stdint cimport int32_t, uint32_t, uint64_t
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+
+from tenure._store.effects cimport end_of
+from tenure._store.elements cimport TYPE_STRING
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.node cimport BY_KEY, DATABASES, FRONT_BYTES, Item, Key, Root, item_key
+from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of, read_string, string_of
+from tenure._store.space cimport swapped64
+from tenure._store.store cimport store_time_ms
+from tenure._store.tree cimport (
+    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare, tree_count, tree_rank,
+)
+from tenure._store.versions cimport Hold, hold_end, versions_hold, versions_unpin
+
+cdef enum:
+    PAGE_BYTES = 1 << 18
+    LOOKED_AT = 10000           # keys of one page, whether they are shown or not
+
+
+@cython.final
+@cython.no_gc_clear             # its end needs the machine, also as part of a cycle that is collected
+cdef class Snapshot:
+    """The newest committed state of a machine, held until this object goes. Fence first."""
+    cdef KeyValueMachine machine
+    cdef Hold* hold
+    cdef const char* base
+
+    def __cinit__(self, KeyValueMachine machine not None):
+        cdef int32_t slot
+        cdef const Root* root = machine.pin(&slot, 0)
+        self.machine = machine
+        self.base = machine.store.versions.base
+        self.hold = versions_hold(machine.store.versions, root)
+        versions_unpin(machine.store.versions, slot)
+        if self.hold == NULL:
+            raise MemoryError("no memory for a snapshot")
+
+    def __dealloc__(self):
+        if self.hold != NULL and self.machine.is_ours():
+            hold_end(self.machine.store.versions, self.hold)
+
+    cdef const Root* root(self, uint32_t database) except NULL:
+        self.machine.check()
+        if database >= DATABASES:
+            raise ValueError(f"there is no database {database}")
+        return &self.hold.root
+
+    @property
+    def version(self) -> int:
+        """How many units have made it."""
+        return self.root(0).version
+
+    @property
+    def time_ms(self) -> int:
+        """The group's time, as it knows it."""
+        return self.root(0).time_ms
+
+    def is_settled(self, uint32_t database=0) -> bool:
+        """Whether nothing in it has ended by this machine's clock alone."""
+        cdef const Root* root = self.root(database)
+        cdef uint64_t front = swapped64(root.time_ms + 1)
+        cdef Key after
+        cdef Cursor c
+        cdef const Item* item
+        after.bytes = <const char*>&front
+        after.size = FRONT_BYTES
+        cursor_seek(&c, self.base, root.databases[database].ends, after)
+        item = cursor_item(&c)
+        return item == NULL or end_of(item) > store_time_ms(self.machine.store)
+
+    def get(self, bytes key not None, uint32_t database=0):
+        """The value of a key, or None. InvalidArgument: it is a collection."""
+        cdef Key name
+        key_of(key, &name)
+        return read_string(self.machine.store, self.root(database), database, name, True)
+
+    def count(self, bytes first not None, bytes end, uint32_t database=0) -> int:
+        """How many keys there are in first <= key < end (None: to the end), with those that have ended."""
+        cdef const Root* root = self.root(database)
+        cdef uint32_t tree = root.databases[database].keys
+        cdef uint64_t before, behind
+        cdef Key key
+        key_of(first, &key)
+        before = tree_rank(self.base, tree, key)
+        if end is None:
+            behind = tree_count(self.base, tree)
+        else:
+            key_of(end, &key)
+            behind = tree_rank(self.base, tree, key)
+        return behind - min(before, behind)
+
+    def page(self, bytes first not None, bytes end, bint backwards=False, uint32_t most=1000, uint32_t database=0):
+        """Up to `most` strings of first <= key < end (None: to the end), and where the next page begins.
+
+        Returns:
+            [(key, value), ...] in the order asked for, and the key to give as `first` next time, or as `end` backwards;
+            None: that was all. Collections are left out.
+        """
+        cdef const Root* root = self.root(database)
+        cdef uint32_t tree = root.databases[database].keys, looked_at = 0
+        cdef size_t size = 0
+        cdef const Item* item
+        cdef Key low, high, key
+        cdef Cursor c
+        cdef list found = []
+        key_of(first, &low)
+        if end is not None:
+            key_of(end, &high)
+        if not backwards:
+            cursor_seek(&c, self.base, tree, low)
+        elif end is None:
+            cursor_last(&c, self.base, tree)
+        else:
+            cursor_seek(&c, self.base, tree, high)
+            if c.depth:
+                cursor_back(&c)
+            else:
+                cursor_last(&c, self.base, tree)
+        while True:
+            item = cursor_item(&c)
+            if item == NULL:
+                return found, None
+            key = item_key(item, BY_KEY)
+            if key_compare(key, low) < 0 if backwards else (end is not None and key_compare(key, high) >= 0):
+                return found, None
+            if <size_t>len(found) == most or size >= PAGE_BYTES or looked_at == LOOKED_AT:
+                break
+            looked_at += 1
+            if item.type == TYPE_STRING and expiry_state_of(root, item, NULL) != EXPIRY_PASSED:
+                value = string_of(self.base, item)
+                found.append((PyBytes_FromStringAndSize(key.bytes, key.size), value))
+                size += key.size + <size_t>len(value)
+            if backwards:
+                cursor_back(&c)
+            else:
+                cursor_next(&c)
+        # backwards, `end` is the key behind the next one
+        return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")

@@ -1,0 +1,298 @@
+"""A store driven by hand: units, entries, applying, dumps. For tests, simulations and conversions of old directories, where a
+member's host is played by Python."""
+
+cimport cython
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.string cimport memset
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.vec cimport Vec
+from tenure._store.dump cimport (
+    DUMP_END, DUMP_MORE, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free, load_new,
+)
+from tenure._store.effects cimport (
+    copy_key, drop_element, drop_key, effects_check, end_of, flush_database, move_date, move_key, put_element, put_message,
+    put_string, set_end, splice_string, swap_databases,
+)
+from tenure._store.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.store cimport (
+    Store, store_apply, store_changed, store_digest, store_entry, store_follow, store_key, store_lead, store_logged,
+    store_new, store_refused, store_release, store_retain, store_undo, store_atomic_write,
+)
+from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next
+from tenure._store.versions cimport Savepoint, versions_pin, versions_tidy, versions_unpin
+
+from tenure._store.host_by_hand import HostByHand  # no-cython-lint: callers find it here
+
+
+class StoreFull(Exception):
+    """There is no room for a change."""
+
+
+cdef Key key_of(bytes data):
+    cdef Key key
+    key.bytes = data
+    key.size = <uint32_t>len(data)
+    return key
+
+
+cdef bytes bytes_of(Key key):
+    return (<char*>key.bytes)[:key.size]
+
+
+cdef object shown(const char* base, const Item* item):
+    cdef Element element
+    cdef Walk w
+    if item.type == TYPE_STRING:
+        return bytes_of(value_bytes(base, item))
+    pairs = []
+    walk_first(&w, base, item)
+    while walk_element(&w, &element):
+        pairs.append((bytes_of(element.key), bytes_of(element.value)))
+        walk_next(&w)
+    return pairs
+
+
+@cython.final
+cdef class DumpByHand:
+    """A committed state in pieces, read by one thread while the store goes on."""
+    cdef Store* store
+    cdef Dump* dump
+    cdef size_t goal_bytes
+    cdef bint over
+
+    cdef int open(self, Store* store, size_t goal_bytes) except -1:
+        self.dump = dump_new(store.versions)
+        if self.dump == NULL:
+            raise MemoryError("no memory for a dump")
+        self.store = store_retain(store)
+        self.goal_bytes = goal_bytes
+        return 0
+
+    def __dealloc__(self):
+        dump_free(self.dump)
+        store_release(self.store)
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        cdef Vec[char] out
+        cdef int code
+        if self.over:
+            raise StopIteration
+        memset(&out, 0, sizeof(out))
+        with nogil:
+            code = dump_read(self.dump, &out, self.goal_bytes)
+        try:
+            if code != DUMP_MORE and code != DUMP_END:
+                raise MemoryError("no memory for a dump")
+            self.over = code == DUMP_END
+            return out.data[:out.size]
+        finally:
+            out.release()
+
+
+@cython.final
+cdef class StoreByHand:
+    """One member's store. Changes are methods that answer None and raise StoreFull; each call of `unit` begins a new unit."""
+    cdef Store* store
+    cdef Savepoint savepoint
+
+    def __cinit__(self, *, uint64_t limit=0):
+        self.store = store_new(limit)
+        if self.store == NULL:
+            raise MemoryError("no memory for a store")
+
+    def __dealloc__(self):
+        store_release(self.store)
+
+    # ---- a leader's side
+
+    def lead(self, uint64_t term, uint64_t applied) -> None:
+        """Evaluate from now on."""
+        store_lead(self.store, term, applied)
+
+    def follow(self) -> None:
+        """Forget the head."""
+        store_follow(self.store)
+
+    def agree(self, uint32_t kinds) -> None:
+        """All members know the kinds of effects up to this one."""
+        self.store.head.kinds = kinds
+
+    def unit(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
+        """What follows is decided and seen as one."""
+        store_atomic_write(self.store, wall_ms, &self.savepoint if undoable else NULL)
+
+    def undo(self) -> None:
+        """Give the unit at hand up; it was begun undoable."""
+        store_undo(self.store, &self.savepoint)
+
+    def changed(self) -> bool:
+        """Whether the unit at hand has changed anything."""
+        return store_changed(self.store)
+
+    cdef int check(self, bint done) except -1:
+        if not done:
+            raise StoreFull
+        return 0
+
+    def string(self, uint32_t database, bytes key not None, bytes value not None, int64_t end_ms=0) -> None:
+        self.check(put_string(&self.store.head, database, key_of(key), end_ms, key_of(value)))
+
+    def drop(self, uint32_t database, bytes key not None) -> None:
+        self.check(drop_key(&self.store.head, database, key_of(key)))
+
+    def end(self, uint32_t database, bytes key not None, int64_t end_ms) -> None:
+        self.check(set_end(&self.store.head, database, key_of(key), end_ms))
+
+    def splice(self, uint32_t database, bytes key not None, uint64_t at, uint64_t gone, bytes value not None) -> None:
+        self.check(splice_string(&self.store.head, database, key_of(key), at, gone, key_of(value)))
+
+    def element(self, uint32_t database, bytes key not None, uint32_t type, bytes element not None, bytes value=b"") -> None:
+        self.check(put_element(&self.store.head, database, key_of(key), type, key_of(element), key_of(value)))
+
+    def lose(self, uint32_t database, bytes key not None, bytes element not None) -> None:
+        self.check(drop_element(&self.store.head, database, key_of(key), key_of(element)))
+
+    def move(self, uint32_t database, bytes key not None, uint32_t to_database, bytes to not None) -> None:
+        self.check(move_key(&self.store.head, database, key_of(key), to_database, key_of(to)))
+
+    def copy(self, uint32_t database, bytes key not None, uint32_t to_database, bytes to not None) -> None:
+        self.check(copy_key(&self.store.head, database, key_of(key), to_database, key_of(to)))
+
+    def flush(self, uint32_t database) -> None:
+        self.check(flush_database(&self.store.head, database))
+
+    def swap(self, uint32_t one, uint32_t other) -> None:
+        self.check(swap_databases(&self.store.head, one, other))
+
+    def date(self, int64_t offset_ms) -> None:
+        """The date is the group's time and so much."""
+        self.check(move_date(&self.store.head, offset_ms))
+
+    def message(self, uint32_t kind, bytes channel not None, bytes text not None) -> None:
+        self.check(put_message(&self.store.head, kind, key_of(channel), key_of(text)))
+
+    def live(self, uint32_t database, bytes key not None) -> object:
+        """What a unit sees of a key: None once it has ended."""
+        cdef bint done
+        cdef Item* item = store_key(self.store, database, key_of(key), &done)
+        self.check(done)
+        return None if item == NULL else shown(self.store.versions.base, item)
+
+    def entry(self) -> bytes | None:
+        """What the units since the last entry have changed."""
+        cdef bint failed
+        cdef Blob* blob = store_entry(self.store, &failed)
+        if blob == NULL:
+            self.check(not failed)
+            return None
+        entry = PyBytes_FromStringAndSize(blob.bytes(), blob.size)
+        blob_release(blob)
+        return entry
+
+    def logged(self, uint64_t index) -> None:
+        """The log took the entry."""
+        self.check(store_logged(self.store, index))
+
+    def refused(self) -> None:
+        """The log did not take it."""
+        store_refused(self.store)
+
+    # ---- every member's
+
+    def machine(self) -> KeyValueMachine:
+        """The same store as a host's machine has it: for reads beside this, or for a host, once this changes it no more."""
+        cdef KeyValueMachine machine = KeyValueMachine()
+        machine.open(store_retain(self.store))
+        return machine
+
+    def apply(self, uint64_t index, uint64_t term, bytes entry not None) -> int:
+        """0, or why the member must stop."""
+        return store_apply(self.store, index, term, entry, <uint64_t>len(entry))
+
+    def tidy(self, uint32_t limit=1000) -> bool:
+        """Free what was dropped as a whole, in steps; whether more is left."""
+        return versions_tidy(self.store.versions, limit)
+
+    def dump(self, size_t goal_bytes=65536) -> DumpByHand:
+        """The committed state as it is now."""
+        dump = DumpByHand()
+        dump.open(self.store, goal_bytes)
+        return dump
+
+    def load(self, pieces) -> None:
+        """Become what was dumped elsewhere. ValueError: the bytes are no dump."""
+        cdef Load* load = load_new(self.store.versions)
+        if load == NULL:
+            raise MemoryError("no memory for a load")
+        try:
+            for piece in pieces:
+                if load_feed(load, <bytes?>piece, <size_t>len(piece)) != DUMP_MORE:
+                    raise ValueError("not a dump")
+            if load_end(load) != DUMP_MORE:
+                raise ValueError("not a whole dump")
+            self.check(load_adopt(load, self.store.versions))
+        finally:
+            load_free(load)
+
+    cdef dict all_of(self, const Root* root):
+        cdef Cursor c
+        cdef Item* item
+        cdef uint32_t database
+        found = {}
+        for database in range(<uint32_t>DATABASES):
+            cursor_first(&c, self.store.versions.base, root.databases[database].keys)
+            while True:
+                item = cursor_item(&c)
+                if item == NULL:
+                    break
+                found[database, bytes_of(item_key(item, BY_KEY))] = (
+                    item.type, end_of(item), shown(self.store.versions.base, item))
+                cursor_next(&c)
+        return found
+
+    def head(self) -> dict:
+        """(database, key) -> (type, instant of its end, value or pairs), as units see it."""
+        return self.all_of(&self.store.versions.head)
+
+    def committed(self) -> dict:
+        """The same, as readers see it."""
+        cdef int32_t slot
+        cdef const Root* root = versions_pin(self.store.versions, &slot)
+        found = self.all_of(root)
+        versions_unpin(self.store.versions, slot)
+        return found
+
+    def ends(self, uint32_t database) -> list:
+        """[(instant, key), ...] of the head, the next one first."""
+        cdef Cursor c
+        cdef Item* item
+        found = []
+        cursor_first(&c, self.store.versions.base, self.store.versions.head.databases[database].ends)
+        while True:
+            item = cursor_item(&c)
+            if item == NULL:
+                return found
+            found.append((end_of(item), bytes_of(item_key(item, BY_KEY))))
+            cursor_next(&c)
+
+    @property
+    def digest(self) -> int: return store_digest(self.store)
+    @property
+    def version(self) -> int: return self.store.versions.head.version
+    @property
+    def offset_ms(self) -> int: return self.store.versions.head.offset_ms
+    @property
+    def bytes_in_use(self) -> int: return self.store.space.in_use
+
+
+def is_entry(bytes entry not None) -> bool:
+    """Whether all of it is effects that this build knows."""
+    return effects_check(entry, <uint64_t>len(entry))

@@ -1,0 +1,1 @@
+"""The Raft core as Python objects and as text, for unit tests and conformance tests."""

@@ -1,1 +1,0 @@
-# Compiled callers only: nothing here is for Python.

@@ -1,0 +1,1 @@
+"""Which hosts belong to the cluster, where they are, and the links to them."""

@@ -1,0 +1,1 @@
+"""The classes through which Python drives a host."""

@@ -1,1 +1,0 @@
-"""Compiled, for other compiled modules only: nothing here is visible to Python."""

@@ -1,0 +1,3 @@
+from collections.abc import Collection
+
+def founding_payload(nonce: int, voters: Collection[int], learners: Collection[int] = ()) -> bytes: ...

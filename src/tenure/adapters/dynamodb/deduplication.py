@@ -1,0 +1,238 @@
+"""Writes that are repeated are done once.
+
+SDKs mark every request with an id that their own retries keep, and send those byte for byte the same. The answer of a
+write is kept under a digest of both, in the transaction that did the write, so a repetition gets the answer and
+changes nothing, on whichever member and after whatever change of leader it arrives. The token of TransactWriteItems,
+which an application may choose and use again, works the same way for longer.
+
+Answers lie in periods of time, so that a whole period can be dropped.
+
+An answer may be as large as an item (`ReturnValues`). The first large ones of a period are kept whole, so that
+members of earlier builds can give them, too. Of the others each attribute is kept by itself, under a digest of what
+it is: who adds to a counter in a large item a thousand times has the rest of the item kept once. And there is a
+limit: beyond it the attributes that served longest ago go first. Then a repetition still changes nothing, but is told
+that its answer is gone.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from tenure.adapters.dynamodb.errors import ApiError
+from tenure.adapters.dynamodb.schema import few_at_a_time
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from tenure.adapters.dynamodb.operation import Answer
+    from tenure.coordinator.adapter_store import Reader, Writer
+
+__all__ = ["INVOCATIONS", "TOKENS", "Parts", "answered_once", "old_answers", "tokened_once"]
+
+PERIOD_BYTES = 5
+ID_BYTES = 16
+SMALL_BYTES = 512  # answers up to here are kept as they are
+PART_BYTES = 128  # attributes up to here are not worth a key
+MAX_PARTS_BYTES = 64 << 20  # for each member
+MAX_WHOLE_BYTES = 4 << 20  # of a period, for each member
+PART = b"\xff" * 4  # what keys of parts begin with in their period, behind those of answers
+PARTED = b"\x00"  # how an answer in parts begins: no JSON does
+ENCODER = msgspec.json.Encoder()
+
+
+class Memory(NamedTuple):
+    """Where answers of one kind lie, and for how long at least."""
+
+    start: bytes
+    period_s: int
+
+    def period(self, now: float) -> int:
+        """The number of the period that an instant is in."""
+        return int(now // self.period_s)
+
+    def key(self, period: int, digest: bytes = b"") -> bytes:
+        """Where an answer of a period lies."""
+        return self.start + period.to_bytes(PERIOD_BYTES, "big") + digest
+
+    def find(self, reader: Reader, now: float, digest: bytes) -> bytes | None:
+        """The answer that was given, in this period or a neighbour of it."""
+        here = self.period(now)
+        for period in (here, here - 1, here + 1):
+            answer = reader.get(self.key(period, digest))
+            if answer is not None:
+                return answer
+        return None
+
+
+INVOCATIONS = Memory(b"A", 120)  # SDKs give up a request after a minute, and repeat it within a second
+TOKENS = Memory(b"K", 600)  # a token counts for as long as a period, and no longer: see `tokened_once`
+
+
+class InParts(Struct, array_like=True):
+    """A large answer as it is kept.
+
+    Attributes:
+        rest: the answer without its large attributes.
+        parts: the keys of the large ones, behind that of their period.
+    """
+
+    rest: dict[str, Any]
+    parts: dict[str, bytes]
+
+
+class Parts:
+    """The parts that this member keeps for repetitions, the one that served longest ago first.
+
+    A write that is given up or begun anew may leave more in here than in the store. That does no harm: a part that is
+    not there can be dropped as well.
+    """
+
+    def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
+        """`limit`: bytes that all of them may take; `whole`: what answers of a period take before there are parts."""
+        self.limit = limit
+        self.size = 0
+        self.sizes: OrderedDict[bytes, int] = OrderedDict()
+        self.whole = whole
+        self.whole_left = (0, whole)
+
+    def needed(self, period: int, size: int) -> bool:
+        """Whether an answer of so many bytes is to be taken apart."""
+        if size <= SMALL_BYTES:
+            return False
+        of, left = self.whole_left
+        if of != period:
+            left = self.whole
+        if size > left:
+            return True
+        self.whole_left = (period, left - size)
+        return False
+
+    def keep(self, writer: Writer, period: int, content: bytes) -> bytes:
+        """Keep a part, if it is not there yet; its key behind that of the period."""
+        digest = PART + digest_of(content)
+        key = INVOCATIONS.key(period, digest)
+        if writer.get(key) is None:
+            writer.put(key, content)
+        if key not in self.sizes:
+            self.sizes[key] = len(content)
+            self.size += len(content)
+        self.sizes.move_to_end(key)
+        return digest
+
+    def surplus(self) -> list[bytes]:
+        """The parts to be dropped from the store; they are forgotten here."""
+        found = []
+        while self.size > self.limit:
+            key, size = self.sizes.popitem(last=False)
+            self.size -= size
+            found.append(key)
+        return found
+
+
+def answered_once(
+    work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: Parts
+) -> Callable[[Writer], bytes]:
+    """The same work, done for the first of the requests that are the same."""
+    digest = digest_of(invocation, operation.encode(), body)
+    surplus: list[bytes] = []  # of all attempts: what one that was given up would have dropped is still there
+
+    def once(writer: Writer) -> bytes:
+        found = INVOCATIONS.find(writer, now, digest)
+        if found is not None:
+            return found if found[:1] != PARTED else put_together(writer, found)
+        answer = work(writer)
+        encoded = kept = ENCODER.encode(answer)
+        period = INVOCATIONS.period(now)
+        if "Attributes" in answer and parts.needed(period, len(encoded)):
+            kept = taken_apart(writer, period, answer, parts)
+        writer.put(INVOCATIONS.key(period, digest), kept)
+        surplus.extend(parts.surplus())
+        for key in surplus:
+            if key not in parts.sizes:
+                writer.delete(key)
+        return encoded
+
+    return once
+
+
+def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
+    """What is kept of a large answer under its own key; the rest are parts."""
+    small: dict[str, Any] = {}
+    large: dict[str, bytes] = {}
+    for name, value in answer["Attributes"].items():
+        encoded = ENCODER.encode(value)
+        if len(encoded) > PART_BYTES:
+            large[name] = parts.keep(writer, period, encoded)
+        else:
+            small[name] = value
+    whole = ENCODER.encode(InParts({**answer, "Attributes": small}, large))
+    return PARTED + period.to_bytes(PERIOD_BYTES, "big") + parts.keep(writer, period, whole)
+
+
+def put_together(reader: Reader, kept: bytes) -> bytes:
+    """The answer that was taken apart.
+
+    Raises:
+        ApiError: a part is no longer kept.
+    """
+    start = INVOCATIONS.start + kept[len(PARTED) : len(PARTED) + PERIOD_BYTES]
+
+    def part(digest: bytes) -> bytes:
+        found = reader.get(start + digest)
+        if found is None:
+            raise ApiError("InternalServerError", "The request was carried out; its answer is gone", status=500)
+        return found
+
+    whole = msgspec.json.decode(part(kept[len(PARTED) + PERIOD_BYTES :]), type=InParts)
+    whole.rest["Attributes"] |= {name: msgspec.Raw(part(digest)) for name, digest in whole.parts.items()}
+    return ENCODER.encode(whole.rest)
+
+
+def tokened_once(
+    work: Callable[[Writer], Answer], now: float, token: str, content: bytes, repeated: bytes, *, expires: bool
+) -> Callable[[Writer], bytes]:
+    """The same work, done once for a client's token; a repetition is answered with `repeated`.
+
+    A client may use a token anew after ten minutes. Where keys of the store can end (`expires`) it is forgotten then,
+    else with its period, up to ten minutes later.
+    """
+    digest = digest_of(token.encode())
+    meant = digest_of(content)
+    life = {"ttl_ms": TOKENS.period_s * 1000} if expires else {}
+
+    def once(writer: Writer) -> bytes:
+        before = TOKENS.find(writer, now, digest)
+        if before is None:
+            answer = ENCODER.encode(work(writer))
+            writer.put(TOKENS.key(TOKENS.period(now), digest), meant, **life)
+            return answer
+        if before != meant:
+            raise ApiError(
+                "IdempotentParameterMismatchException",
+                "The request uses the same client token as a previous, but non-identical request. "
+                "Do not reuse a client token with different requests, unless the requests are identical",
+            )
+        return repeated
+
+    return once
+
+
+def digest_of(*parts: bytes) -> bytes:
+    """A short name for parts, which also says where one ends."""
+    digest = blake2b(digest_size=ID_BYTES)
+    for part in parts:
+        digest.update(len(part).to_bytes(8, "big"))
+        digest.update(part)
+    return digest.digest()
+
+
+def old_answers(reader: Reader, now: float) -> Iterator[bytes]:
+    """The keys of answers that nobody will ask for again."""
+    for memory in (INVOCATIONS, TOKENS):
+        for key, _ in few_at_a_time(reader, memory.start, memory.key(max(memory.period(now) - 1, 0))):
+            yield key

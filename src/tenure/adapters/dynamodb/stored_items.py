@@ -1,0 +1,58 @@
+"""Items in the store: how one is read, and how one takes the place of another together with its entries in indexes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure.adapters.dynamodb import streams, values
+from tenure.adapters.dynamodb.schema import NUMBER_BYTES, RECORDS
+
+if TYPE_CHECKING:
+    from tenure.adapters.dynamodb.schema import Table
+    from tenure.adapters.dynamodb.values import Item
+    from tenure.coordinator.adapter_store import Writer
+
+__all__ = ["Changed", "replace"]
+
+PREFIX_BYTES = len(RECORDS) + NUMBER_BYTES
+
+
+class Changed(NamedTuple):
+    """An item before and after a write."""
+
+    old: Item | None
+    new: Item | None
+    old_size: int
+    new_size: int
+
+
+def replace(
+    writer: Writer,
+    table: Table,
+    place: bytes,
+    record: bytes | None,
+    changed: Changed,
+    now: float,
+    *,
+    expired: bool = False,
+) -> None:
+    """Put the new item, or none, where `record` is at the instant `now`; `expired`: because its time had passed."""
+    old, new = changed.old, changed.new
+    if new is not None:
+        new_record = values.dump(new, changed.new_size)
+        if new_record == record:
+            return
+        writer.put(place, new_record)
+    elif record is None:
+        return
+    else:
+        writer.delete(place)
+    if table.indexes or table.expiry is not None:
+        before = table.entries(old, place[PREFIX_BYTES:], former=True)
+        after = table.entries(new, place[PREFIX_BYTES:])
+        for entry in before.keys() - after.keys():
+            writer.delete(entry)
+        for entry in after.keys() - before.keys():
+            writer.put(entry, after[entry])
+    if table.stream is not None:
+        streams.note(writer, table, old, new, now, expired=expired)

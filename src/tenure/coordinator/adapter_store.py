@@ -1,0 +1,132 @@
+"""What an adapter written in Python needs from the store: ordered keys and values, read and changed by functions.
+
+A function is handed one instant of the state and reads local memory, so it never waits and never sees half a change.
+An implementation of `Space` runs it where the state is, as often as it takes: a function has no effects but its return
+value and what it writes through its `Writer`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from tenure.config import Config
+from tenure.engine.protocol import State, healthy
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from tenure.coordinator.coordinator import Coordinator
+
+__all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
+
+T = TypeVar("T")
+
+OWN = 16  # the database that no Redis client can choose or flush
+
+
+class Reader(Protocol):
+    """One instant of the state."""
+
+    def get(self, key: bytes) -> bytes | None:
+        """The value of `key`, or None."""
+        ...
+
+    def items(
+        self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Keys and values with first <= key < end, in the order of their bytes."""
+        ...
+
+
+class Writer(Reader, Protocol):
+    """One instant of the state and what was written since, which its own reads see."""
+
+    def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
+        """Give `key` this value, for `ttl_ms` milliseconds where the space `expires`; 0: for ever."""
+        ...
+
+    def delete(self, key: bytes) -> None:
+        """Drop `key`; one that is not there is fine."""
+        ...
+
+
+class Space(Protocol):
+    """Ordered keys and values, replicated."""
+
+    @property
+    def leads(self) -> bool:
+        """Whether this member leads, as far as it knows: it does what one of them must do."""
+        ...
+
+    def instant(self, *, consistent: bool = True) -> Reader | None:
+        """The newest state, or a recent one if not `consistent`; None where it must be waited for: see `read`."""
+        ...
+
+    async def read(self, function: Callable[[Reader], T], *, consistent: bool = True) -> T:
+        """What `function` says of the newest state, or of a recent one if not `consistent`.
+
+        Raises:
+            TenureError: the state cannot be read now; or whatever `function` raises.
+        """
+        ...
+
+    async def write(self, function: Callable[[Writer], T]) -> T:
+        """Carry out `function` as if nothing else happened at that instant, and return what it returned.
+
+        It may be called again after a conflict. What it raises is an answer like its return value, true of one instant;
+        then nothing is written.
+
+        Raises:
+            OutcomeUnknown: it may have been carried out.
+            Refused: it was not; or whatever `function` raises.
+        """
+        ...
+
+
+class StoreSpace:
+    """A database of the replicated store as a `Space`. From any event loop.
+
+    Keys that begin with a zero byte are the store's own in `OWN`; adapters stay apart by how their keys begin.
+
+    Attributes:
+        expires: whether what is put can end by itself. Spaces without this attribute need not know `ttl_ms`.
+    """
+
+    expires = True
+
+    def __init__(self, coordinator: Coordinator, database: int = OWN) -> None:
+        self._engine = coordinator.engine
+        self._transactions = coordinator.kv.transactions
+        self._database = database
+
+    @property
+    def config(self) -> Config:
+        """The settings of this member."""
+        config: Config = getattr(self._engine, "config", None) or Config()
+        return config
+
+    def date_ms(self) -> int:
+        """The group's date: Unix time in milliseconds, whatever this machine's wall clock says."""
+        return self._transactions.date_ms()
+
+    @property
+    def leads(self) -> bool:
+        """See `Space`."""
+        return self._engine.state is State.LEADER
+
+    @property
+    def healthy(self) -> bool:
+        """Whether this member takes part and knows a leader, as `/health` says."""
+        return healthy(self._engine)
+
+    def instant(self, *, consistent: bool = True) -> Reader | None:
+        """See `Space`. The lease covers it, or it need not."""
+        return self._transactions.instant_now(self._database, fenced=consistent)
+
+    async def read(self, function: Callable[[Reader], T], *, consistent: bool = True) -> T:
+        """See `Space`."""
+        return function(await self._transactions.instant(self._database, fenced=consistent))
+
+    async def write(self, function: Callable[[Writer], T]) -> T:
+        """See `Space`."""
+        return await self._transactions.write(function, self._database)
