@@ -17,8 +17,8 @@ from here; the leader's word counts. The loop's thread.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
-from libcpp.atomic cimport memory_order_relaxed
 
+from tenure._host.gauges cimport gauge_add, gauge_set
 from tenure._host.member_state cimport HASHES_KEPT, Member, StateHash
 from tenure._net.transport cimport transport_send_data
 from tenure._raft.types cimport LEADER, OK
@@ -105,11 +105,10 @@ cdef bint divergence_agrees(Member* m, uint64_t peer, const char* bytes, uint32_
         i -= 1
         if own.index < told.index:
             continue
-        # relaxed throughout: numbers for people
-        m.gauges.hashes_compared.fetch_add(1, memory_order_relaxed)
+        gauge_add(&m.gauges.hashes_compared, 1)
         if own.hash != told.hash:
-            m.gauges.diverged_index.store(own.index, memory_order_relaxed)
-            m.gauges.diverged_hash.store(own.hash, memory_order_relaxed)
-            m.gauges.leader_hash.store(told.hash, memory_order_relaxed)
+            gauge_set(&m.gauges.diverged_index, own.index)
+            gauge_set(&m.gauges.diverged_hash, own.hash)
+            gauge_set(&m.gauges.leader_hash, told.hash)
             return False
     return True

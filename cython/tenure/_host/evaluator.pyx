@@ -33,7 +33,6 @@ a transfer of leadership overtakes are refused by the log, like all that come du
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
@@ -41,6 +40,7 @@ from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED,
 )
 from tenure._core.fence cimport fence
+from tenure._host.gauges cimport gauge_set
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_UNKNOWN, member_fail,
     member_propose, member_read,
@@ -557,7 +557,7 @@ cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef bint more = e.machine.tidy(e.member.machine.self)
-    e.member.gauges.waiting.store(e.waiting.size, memory_order_relaxed)     # relaxed: a number for people
+    gauge_set(&e.member.gauges.waiting, e.waiting.size)
     if e.member.raft.failed != OK:
         evaluator_end(e)                    # the member answers nobody any more
         return False

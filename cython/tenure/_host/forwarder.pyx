@@ -33,6 +33,7 @@ from libcpp.atomic cimport atomic, memory_order_relaxed
 from tenure._core.blob cimport blob_new, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._host.evaluator cimport evaluator_leads, evaluator_propose
+from tenure._host.gauges cimport gauge_add
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_SKIPPED,
     OUTCOME_UNKNOWN, member_propose,
@@ -508,7 +509,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
     entry.given_up = False
     f.sent_count += 1
     f.patient_count += (d.flags & REPEATABLE) != 0
-    f.member.gauges.forwarded.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    gauge_add(&f.member.gauges.forwarded, 1)
     return True
 
 

@@ -11,14 +11,15 @@ from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport Wakeup
 from tenure._host.disk_lag cimport DiskLag
+from tenure._host.gauges cimport MemberGauges, gauges_free, gauges_new
 from tenure._host.log_writer cimport WriteJob, Writer
 from tenure._host.member_state cimport (
     BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, EVENT_FAILED, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_ROLE, EVENT_SLOW_DISK,
     EVENT_STALLED, EVENT_MEMBERSHIP_STATUS, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_RAISED, OUTCOME_REFUSED,
     OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, Mark, Member,
-    MemberGauges, MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
-    SnapshotPeer, StateHash, Transfer, gauges_free, gauges_new,
+    MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
+    SnapshotPeer, StateHash, Transfer,
 )
 from tenure._host.peers.roster cimport Roster
 from tenure._host.snapshots.snapshotter cimport Snapshotter
@@ -37,6 +38,8 @@ cdef Blob* member_members(const Member* m) noexcept nogil
 cdef void member_members_changed(Member* m) noexcept nogil
 cdef void member_status_changed(Member* m) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
+# One quorum read on behalf of `count` reads of clients.
+cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
 # Counts a lease that ended since the last look; before the messages that may bring a new one.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil

@@ -14,16 +14,17 @@ open when the member stops is unknown, and says so.
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_relaxed, memory_order_release
 
 from tenure._core.applied_index cimport applied_fail, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
-from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_release, lease_valid
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
+from tenure._core.lease cimport lease_close, lease_release
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport wakeup_notify
 from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
+from tenure._host.gauges cimport gauge_add, gauge_set
+from tenure._host.history cimport histogram_add, history_count_reads, history_watch_lease
 from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_room, writer_push
 from tenure._host.peers.roster cimport roster_encode, roster_learn
 from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
@@ -102,26 +103,25 @@ cdef void emit(Member* m, int kind, int32_t code) noexcept nogil:
 
 
 cdef void publish_gauges(Member* m) noexcept nogil:
-    # relaxed but for one: numbers for people, nothing is decided by them
-    m.gauges.term.store(m.raft.term, memory_order_relaxed)
-    m.gauges.leader.store(m.raft.lead, memory_order_relaxed)
-    # release: a thread that sees that a hand-over is over sees the term that it brought
-    m.gauges.transferee.store(m.raft.transferee, memory_order_release)
-    m.gauges.role.store(m.raft.role, memory_order_relaxed)
-    m.gauges.commit.store(m.raft.log.committed, memory_order_relaxed)
-    m.gauges.applied.store(m.raft.log.applied, memory_order_relaxed)
-    m.gauges.last_index.store(raft_last_index(m.raft), memory_order_relaxed)
-    m.gauges.first_index.store(m.raft.log.offset + 1, memory_order_relaxed)
-    m.gauges.rate_alarms.store(m.raft.rate_alarms, memory_order_relaxed)
+    gauge_set(&m.gauges.term, m.raft.term)
+    gauge_set(&m.gauges.leader, m.raft.lead)
+    # After the term: a thread that sees the end of a transfer also sees the term that it brought.
+    gauge_set(&m.gauges.transferee, m.raft.transferee)
+    gauge_set(&m.gauges.role, m.raft.role)
+    gauge_set(&m.gauges.commit_index, m.raft.log.committed)
+    gauge_set(&m.gauges.applied_index, m.raft.log.applied)
+    gauge_set(&m.gauges.last_index, raft_last_index(m.raft))
+    gauge_set(&m.gauges.first_index, m.raft.log.offset + 1)
+    gauge_set(&m.gauges.rate_alarms, m.raft.rate_alarms)
     if m.machine.hash != NULL and m.hashed != m.raft.log.applied + 1:
         m.hashed = m.raft.log.applied + 1
-        m.gauges.state_hash.store(m.machine.hash(m.machine.self), memory_order_relaxed)
-        m.gauges.state_hash_index.store(m.raft.log.applied, memory_order_relaxed)
+        gauge_set(&m.gauges.state_hash, m.machine.hash(m.machine.self))
+        gauge_set(&m.gauges.state_hash_index, m.raft.log.applied)
 
 
 # ------------------------------------------------------------------------------------------------------------ inputs
 
-cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_t first) noexcept nogil:
+cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_t first, int64_t now_ns) noexcept nogil:
     """Remember who waits for the entries from `first` on; there is room. `proposals` stays in the order of the indexes.
 
     A leader that lost its place and got it back may still wait at these indexes, and above, for entries of its former term.
@@ -132,6 +132,7 @@ cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_
     cdef size_t left = m.proposals.size, to = m.proposals.size + count
     m.proposals.size = to
     pending.term = m.raft.term
+    pending.began_ns = now_ns
     while count:
         to -= 1
         if left > m.proposals_head and m.proposals.data[left - 1].index >= first + count:
@@ -177,8 +178,8 @@ cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t cou
         if code != OK:
             caller_answer(&callers[i], code, 0, m.raft.term, m.raft.lead, NULL)
     if code == OK:
-        note_proposals(m, callers, count, first)
-        m.gauges.proposals.fetch_add(count, memory_order_relaxed)  # relaxed: statistics
+        note_proposals(m, callers, count, first, now_ns)
+        gauge_add(&m.gauges.proposals, count)
 
 
 cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* caller, int64_t now_ns) noexcept nogil:
@@ -199,7 +200,7 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
         # of a refused change an empty entry remains, which nobody waits for
         caller_answer(caller, code if code != OK else refused, 0, m.raft.term, m.raft.lead, NULL)
         return
-    note_proposals(m, caller, 1, index)
+    note_proposals(m, caller, 1, index, now_ns)
 
 
 cdef void put_ids(Vec[char]* out, const uint64_t* ids, int32_t count) noexcept nogil:
@@ -257,14 +258,21 @@ cdef void member_status_changed(Member* m) noexcept nogil:
 
 
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil:
+    member_read_batch(m, caller, 1, now_ns)
+
+
+cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil:
     cdef PendingRead read
     cdef int code
+    member_watch_lease(m, now_ns)
     read.read_id = m.next_read_id
     m.next_read_id += 1
     read.index = 0
     read.code = OK
     read.confirmed = False
     read.tick = m.ticks
+    read.count = count
+    read.began_ns = now_ns
     read.caller = caller[0]
     if m.reads.size >= MAX_PENDING_READS or not m.reads.push(read):
         caller_answer(caller, ERR_OVERLOADED, 0, m.raft.term, m.raft.lead, NULL)
@@ -274,7 +282,8 @@ cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept 
         m.reads.size -= 1
         caller_answer(caller, code, 0, m.raft.term, m.raft.lead, NULL)
         return
-    m.gauges.reads.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    history_count_reads(&m.history, count)
+    gauge_add(&m.gauges.reads, 1)
 
 
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil:
@@ -284,14 +293,7 @@ cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept n
 
 
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil:
-    """Count the leases that ended, by cause."""
-    cdef bint valid = lease_valid(m.lease, now_ns)
-    if m.lease_was_valid and not valid:
-        if lease_expiry_ns(m.lease) != 0:
-            m.gauges.lapses_deadline.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        else:
-            m.gauges.lapses_withdrawn.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-    m.lease_was_valid = valid
+    history_watch_lease(&m.history, m.gauges, m.raft, m.stalled, now_ns)
 
 
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil:
@@ -358,6 +360,7 @@ cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogi
         if m.outgoing.data[i].number == job.number:
             m.outgoing.data[i].writing = False
             break
+    histogram_add(&m.history.log_write, clock_monotonic_ns() - job.queued_ns, 1)
     m.writes_in_flight -= 1
     m.oldest_write_ns = 0 if m.writes_in_flight == 0 else job.queued_ns
     write_job_free(job)
@@ -443,12 +446,14 @@ cdef void refuse_reads(Member* m) noexcept nogil:
 cdef void answer_reads(Member* m) noexcept nogil:
     cdef PendingRead read
     cdef size_t i = 0, kept = 0
-    if m.python.behind != 0:
+    if m.python.behind != 0 or m.reads.size == 0:
         return
+    cdef int64_t now_ns = clock_now_ns()
     while i < m.reads.size:     # as above
         read = m.reads.data[i]
         i += 1
         if read.confirmed and read.index <= m.raft.log.applied:
+            histogram_add(&m.history.quorum_read, now_ns - read.began_ns, read.count)
             caller_answer(&read.caller, OUTCOME_OK, m.raft.log.applied, m.raft.term, m.raft.lead, NULL)
         else:
             m.reads.data[kept] = read
@@ -504,7 +509,7 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
         if role == LEADER and ready.role != LEADER:
             emit(m, EVENT_LEADER_LOST, 0)
         if ready.role == LEADER:
-            m.gauges.elections.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+            gauge_add(&m.gauges.elections_won, 1)
         emit(m, EVENT_ROLE, 0)
     take_reads(m, &ready)
     if ready.snapshot != NULL and not install(m, ready.snapshot):
@@ -565,6 +570,7 @@ cdef void settle(Member* m, const Entry* entry, int32_t code, Blob* value) noexc
         m.proposals_head += 1
         if pending.index == entry.index and pending.term == entry.term:
             answer.caller = pending.caller
+            answer.began_ns = pending.began_ns
             answer.index = entry.index
             answer.term = entry.term
             answer.code = code
@@ -592,7 +598,9 @@ cdef void finish_apply(Member* m, uint64_t last, int64_t now_ns) noexcept nogil:
     raft_applied(m.raft, last, now_ns)
     divergence_note(m)
     publish_gauges(m)       # before anybody is woken: no status is behind an answer
+    cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
     for i in range(m.answers.size):
+        histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
         caller_answer(
             &m.answers.data[i].caller, m.answers.data[i].code, m.answers.data[i].index, m.answers.data[i].term,
             m.raft.lead, m.answers.data[i].value)
@@ -658,7 +666,7 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
         if clock_monotonic_coarse_ns() > deadline_ns or ((count & 63) == 0 and clock_monotonic_ns() > deadline_ns):
             break
     if count:
-        m.gauges.applied_entries.fetch_add(count, memory_order_relaxed)  # relaxed: statistics
+        gauge_add(&m.gauges.applied_entries, count)
         drop_applied(m)
         finish_apply(m, last, now_ns)
     if failed:
@@ -700,7 +708,7 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
     for i in range(count):
         blob_release(results[i].value)
     if last != 0:
-        m.gauges.applied_entries.fetch_add(count, memory_order_relaxed)  # relaxed: statistics
+        gauge_add(&m.gauges.applied_entries, count)
         drop_applied(m)
     python_caught_up(m, index, now_ns)
     if last != 0:
@@ -740,6 +748,7 @@ cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcep
         more = process_python(m, now_ns)
     elif m.apply_head < m.to_apply.size and not more:
         more = apply_native(m, now_ns, deadline_ns)
+    member_watch_lease(m, now_ns)
     publish_gauges(m)
     answer_reads(m)
     return more
@@ -754,8 +763,7 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
     lease_close(m.lease)
     raft_fail(m.raft, code)
     lease_close_dependents(m.raft)
-    # relaxed: a number for people; callers learn from their waiters
-    m.gauges.failed.store(code, memory_order_relaxed)
+    gauge_set(&m.gauges.failed, code)
     applied_fail(m.applied, code)
     for i in range(m.proposals_head, m.proposals.size):
         caller_answer(&m.proposals.data[i].caller, outcome, 0, m.raft.term, 0, NULL)

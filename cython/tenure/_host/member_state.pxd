@@ -1,7 +1,6 @@
 """The structs of a group's replica on this host, and the numbers by which it tells what happened. See `member.pxd`."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libcpp.atomic cimport atomic
 
 from tenure._core.applied_index cimport AppliedWord
 from tenure._core.blob cimport Blob
@@ -11,6 +10,8 @@ from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport Wakeup
 from tenure._host.disk_lag cimport DiskLag
+from tenure._host.gauges cimport MemberGauges
+from tenure._host.history cimport History
 from tenure._host.log_writer cimport Writer
 from tenure._host.peers.roster cimport Roster
 from tenure._host.snapshots.snapshotter cimport Snapshotter
@@ -102,6 +103,7 @@ cdef struct PythonMachine:
 cdef struct PendingProposal:
     uint64_t index
     uint64_t term
+    int64_t began_ns
     Caller caller
 
 cdef struct PendingRead:
@@ -110,6 +112,8 @@ cdef struct PendingRead:
     int32_t code                # OK, or why it will not be confirmed
     bint confirmed
     uint64_t tick               # the member's `ticks` when it came
+    uint64_t count              # of the clients' reads that it stands for
+    int64_t began_ns
     Caller caller
 
 cdef struct Outgoing:
@@ -120,53 +124,11 @@ cdef struct Outgoing:
 
 cdef struct Answer:
     Caller caller
+    int64_t began_ns
     uint64_t index
     uint64_t term
     int32_t code
     Blob* value
-
-
-cdef extern from "tenure/_host/member.hpp" namespace "tenure" nogil:
-    cdef cppclass MemberGauges:
-        atomic[uint64_t] member_id
-        atomic[uint64_t] term
-        atomic[uint64_t] leader
-        atomic[uint64_t] transferee         # whom leadership is being handed to; 0 = nobody
-        atomic[uint64_t] commit
-        atomic[uint64_t] applied
-        atomic[uint64_t] last_index
-        atomic[uint64_t] first_index
-        atomic[uint64_t] proposals
-        atomic[uint64_t] waiting            # requests that wait for something that may come, on a leader
-        atomic[uint64_t] forwarded          # commands sent to the leader
-        atomic[uint64_t] applied_entries
-        atomic[uint64_t] reads
-        atomic[uint64_t] elections
-        atomic[uint64_t] lapses_deadline
-        atomic[uint64_t] lapses_withdrawn
-        atomic[uint64_t] rate_alarms
-        atomic[uint64_t] state_hash
-        atomic[uint64_t] state_hash_index
-        atomic[uint64_t] snapshots
-        atomic[uint64_t] snapshots_failed
-        atomic[uint64_t] snapshots_damaged
-        atomic[uint64_t] snapshots_installed
-        atomic[uint64_t] snapshots_resumed
-        atomic[uint64_t] snapshot_received_bytes
-        atomic[uint64_t] snapshot_index
-        atomic[uint64_t] snapshot_bytes
-        atomic[uint64_t] snapshot_ns
-        atomic[uint64_t] hashes_compared
-        atomic[uint64_t] diverged_index     # where this member's state differed from the leader's; 0 = nowhere
-        atomic[uint64_t] diverged_hash      # its own there
-        atomic[uint64_t] leader_hash
-        atomic[uint64_t] raised_index       # of the last command over which the state machine raised
-        atomic[int32_t] role
-        atomic[int32_t] failed
-
-    MemberGauges* gauges_new() noexcept
-    void gauges_free(MemberGauges* gauges) noexcept
-
 
 cdef struct SnapshotPeer:
     # A member that the leader sent a snapshot, until it has caught up; see transfer.pyx.
@@ -283,6 +245,6 @@ cdef struct Member:
     int32_t last_role
     uint64_t last_lead
     DiskLag disk_lag
-    bint lease_was_valid
+    History history
     bint stalled
     bint stopped                # failed or closed, and everybody was told

@@ -25,9 +25,9 @@ back.
 
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
+from tenure._host.gauges cimport gauge_set
 from tenure._host.member_state cimport OUTCOME_DIVERGED, OUTCOME_RAISED, Mark, Member
 from tenure._host.python_machine cimport python_give_up, python_go_back
 from tenure._host.skip_entries cimport DECISION_SKIP, has_skip_entry, skip_entry_encode, skip_decision
@@ -40,10 +40,9 @@ cdef enum:
 
 
 cdef int diverged(Member* m, uint64_t index) noexcept nogil:
-    # relaxed throughout: numbers for people. No hashes: it is not the states that were compared
-    m.gauges.diverged_index.store(index, memory_order_relaxed)
-    m.gauges.diverged_hash.store(0, memory_order_relaxed)
-    m.gauges.leader_hash.store(0, memory_order_relaxed)
+    gauge_set(&m.gauges.diverged_index, index)
+    gauge_set(&m.gauges.diverged_hash, 0)       # no states were compared, so there are no hashes
+    gauge_set(&m.gauges.leader_hash, 0)
     return OUTCOME_DIVERGED
 
 
@@ -99,7 +98,7 @@ cdef void skipping_raised(Member* m, uint64_t index, int64_t now_ns) noexcept no
     m.python.proposed_term = m.python.asked_id = m.python.asked_index = 0
     m.python.asked_ns = 0
     if index:
-        m.gauges.raised_index.store(index, memory_order_relaxed)    # relaxed: a number for people
+        gauge_set(&m.gauges.raised_index, index)
     if m.python.dumps:
         python_go_back(m, now_ns)
     else:

@@ -7,7 +7,6 @@ gave up before its submission was taken is told so with certainty: nothing of it
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
@@ -17,6 +16,7 @@ from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.divergence cimport divergence_add
 from tenure._host.evaluator cimport evaluator_propose
 from tenure._host.forwarder cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE, forwarder_submit
+from tenure._host.gauges cimport gauge_set
 from tenure._host.host_state cimport MOST_GROUPS, Host, replica_of
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_applied, member_change,
@@ -75,9 +75,8 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         s.waiter = NULL
     elif s.kind == SUBMIT_TRANSFER:
         code = raft_transfer(m.raft, s.argument, now_ns)
-        # relaxed: the answer's release carries it. A caller that sees the answer, and no transferee, knows that the hand-over
-        # failed.
-        m.gauges.transferee.store(m.raft.transferee, memory_order_relaxed)
+        # A caller that sees the answer, and no transferee, knows that the transfer failed.
+        gauge_set(&m.gauges.transferee, m.raft.transferee)
         answer(s, m, code)
     elif s.kind == SUBMIT_STEP_DOWN:
         answer(s, m, raft_step_down(m.raft, now_ns))
@@ -142,9 +141,8 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
             snapshots_dumped(m, NULL, clock_monotonic_ns())
     elif s.kind == SUBMIT_HASHED:
         divergence_add(m, s.argument, s.hash)
-        # relaxed: numbers for people
-        m.gauges.state_hash.store(s.hash, memory_order_relaxed)
-        m.gauges.state_hash_index.store(s.argument, memory_order_relaxed)
+        gauge_set(&m.gauges.state_hash, s.hash)
+        gauge_set(&m.gauges.state_hash_index, s.argument)
 
 
 cdef void deliver_command(Host* host, Submission* s) noexcept nogil:

@@ -15,7 +15,7 @@ import contextlib
 import time
 import weakref
 from types import MappingProxyType
-from typing import TYPE_CHECKING, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar
 
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import FencedRead
@@ -50,6 +50,7 @@ Result = TypeVar("Result")
 # What `status` shows as fields of its own; the rest of the host's numbers are its counters.
 NAMED_GAUGES = frozenset(
     {"term", "leader", "transferee", "role", "failed", "commit_index", "applied_index", "first_index", "last_index"}
+    | {"member_id"}
 )
 
 
@@ -334,6 +335,11 @@ class GroupEngine:
             counters=MappingProxyType({name: value for name, value in gauges.items() if name not in NAMED_GAUGES}),
             notices=self._notices(),
         )
+
+    def history(self) -> dict[str, Any]:
+        """This member's latency `histograms`, and the last 16 `lapses` of its lease; docs/metrics.md has the fields."""
+        self._calls.check()
+        return self._core.history()
 
     def _notices(self) -> tuple[Notice, ...]:
         """What stands in the way of the host is told by its own group's member."""

@@ -17,8 +17,8 @@ the group no longer counts, but whom it dials by another, was that other.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, strlen
-from libcpp.atomic cimport memory_order_relaxed
 
+from tenure._host.gauges cimport gauge_set
 from tenure._host.member cimport Member
 from tenure._host.peers.links cimport links_rename
 from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_of, peer_info_forget
@@ -80,8 +80,7 @@ cdef void rename(Identity* i, uint64_t id, int64_t now_ns) noexcept nogil:
         if m != i.member and raft_rename(m.raft, id, now_ns) != OK:
             raft_fail(m.raft, ERR_INVARIANT)
         m.id = id
-        # relaxed: a number for people
-        m.gauges.member_id.store(id, memory_order_relaxed)
+        gauge_set(&m.gauges.member_id, id)
     links_rename(i.neighbours, i.transport, id)
 
 

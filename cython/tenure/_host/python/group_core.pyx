@@ -15,6 +15,8 @@ from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.lease cimport Lease, lease_retain
 from tenure._core.posix cimport getpid
+from tenure._host.gauges cimport gauge_get, gauges_copy
+from tenure._host.history cimport history_report
 from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
 from tenure._host.peers.roster cimport RosterView
 from tenure._host.python.completions cimport Claim, CompletionInbox, check_signals, take_outcome
@@ -69,8 +71,7 @@ cdef class GroupCore:
     @property
     def member_id(self) -> int:
         """Who this host is in its group; the group may give a blank member another id than its settings do."""
-        # relaxed: a caller that acts on it asks the loop
-        return self.member.gauges.member_id.load(memory_order_relaxed)
+        return gauge_get(&self.member.gauges.member_id)
 
     cdef int check_fork(self) except -1:
         if getpid() != self.pid:
@@ -199,47 +200,16 @@ cdef class GroupCore:
 
     def gauges(self) -> dict:
         """Numbers of the member and its host; each exact by itself, together a blurred picture."""
-        cdef MemberGauges* g = self.member.gauges
-        # acquire: read before the term, so that a hand-over that is over is seen with its outcome
-        cdef uint64_t transferee = g.transferee.load(memory_order_acquire)
-        # relaxed throughout: nothing is decided by them
-        return {
-            "transferee": transferee,
-            "term": g.term.load(memory_order_relaxed),
-            "leader": g.leader.load(memory_order_relaxed),
-            "role": g.role.load(memory_order_relaxed),
-            "failed": g.failed.load(memory_order_relaxed),
-            "commit_index": g.commit.load(memory_order_relaxed),
-            "applied_index": g.applied.load(memory_order_relaxed),
-            "first_index": g.first_index.load(memory_order_relaxed),
-            "last_index": g.last_index.load(memory_order_relaxed),
-            "proposals": g.proposals.load(memory_order_relaxed),
-            "waiting": g.waiting.load(memory_order_relaxed),
-            "forwarded": g.forwarded.load(memory_order_relaxed),
-            "applied_entries": g.applied_entries.load(memory_order_relaxed),
-            "reads": g.reads.load(memory_order_relaxed),
-            "elections_won": g.elections.load(memory_order_relaxed),
-            "lapses_deadline": g.lapses_deadline.load(memory_order_relaxed),
-            "lapses_withdrawn": g.lapses_withdrawn.load(memory_order_relaxed),
-            "rate_alarms": g.rate_alarms.load(memory_order_relaxed),
-            "state_hash": g.state_hash.load(memory_order_relaxed),
-            "state_hash_index": g.state_hash_index.load(memory_order_relaxed),
-            "hashes_compared": g.hashes_compared.load(memory_order_relaxed),
-            "diverged_index": g.diverged_index.load(memory_order_relaxed),
-            "diverged_hash": g.diverged_hash.load(memory_order_relaxed),
-            "leader_hash": g.leader_hash.load(memory_order_relaxed),
-            "raised_index": g.raised_index.load(memory_order_relaxed),
-            "snapshots": g.snapshots.load(memory_order_relaxed),
-            "snapshots_failed": g.snapshots_failed.load(memory_order_relaxed),
-            "snapshots_damaged": g.snapshots_damaged.load(memory_order_relaxed),
-            "snapshots_installed": g.snapshots_installed.load(memory_order_relaxed),
-            "snapshots_resumed": g.snapshots_resumed.load(memory_order_relaxed),
-            "snapshot_received_bytes": g.snapshot_received_bytes.load(memory_order_relaxed),
-            "snapshot_index": g.snapshot_index.load(memory_order_relaxed),
-            "snapshot_bytes": g.snapshot_bytes.load(memory_order_relaxed),
-            "snapshot_ns": g.snapshot_ns.load(memory_order_relaxed),
-            "passes": self.host.shared.passes.load(memory_order_relaxed),
-            "late_passes": self.host.shared.late_passes.load(memory_order_relaxed),
-            "missed_ticks": self.host.shared.missed_ticks.load(memory_order_relaxed),
-            "longest_pass_ns": self.host.shared.longest_pass_ns.load(memory_order_relaxed),
-        }
+        cdef MemberGauges copy
+        gauges_copy(&copy, self.member.gauges, sizeof(copy))
+        cdef dict gauges = copy
+        # relaxed: nothing is decided by them
+        gauges["passes"] = self.host.shared.passes.load(memory_order_relaxed)
+        gauges["late_passes"] = self.host.shared.late_passes.load(memory_order_relaxed)
+        gauges["missed_ticks"] = self.host.shared.missed_ticks.load(memory_order_relaxed)
+        gauges["longest_pass_ns"] = self.host.shared.longest_pass_ns.load(memory_order_relaxed)
+        return gauges
+
+    def history(self) -> dict:
+        """The member's latency histograms and the last lapses of its lease; see `history.pxd`."""
+        return history_report(&self.member.history)

@@ -19,7 +19,7 @@ from libc.errno cimport EACCES
 from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
+from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_release
 
 from tenure._core.applied_index cimport AppliedIndex, applied_new, applied_publish
 from tenure._core.blob cimport Blob, blob_release
@@ -34,6 +34,7 @@ from tenure._host.arrivals cimport host_listen
 from tenure._host.evaluator cimport evaluator_new
 from tenure._host.forwarder cimport forwarder_new
 from tenure._host.front_end cimport MOST_FRONT_ENDS, FrontEnd, HostPlace
+from tenure._host.gauges cimport gauge_set
 from tenure._host.host cimport host_free, host_new, host_start, host_stop
 from tenure._host.host_state cimport MOST_GROUPS, HostConfig
 from tenure._host.member cimport Event, Member, gauges_new
@@ -234,9 +235,8 @@ cdef class HostCore(GroupCore):
             m.snapshots.marked = found.snapshot.index
             if found.snapshot.index < chosen.index:
                 m.snapshots.previous = found.snapshot
-        # relaxed: statistics
-        m.gauges.snapshot_index.store(chosen.index, memory_order_relaxed)
-        m.gauges.snapshots_damaged.store(damaged, memory_order_relaxed)
+        gauge_set(&m.gauges.snapshot_index, chosen.index)
+        gauge_set(&m.gauges.snapshots_damaged, damaged)
         return 0
 
     cdef int open_roster(self, list roster, dict addresses) except -1:
@@ -293,8 +293,7 @@ cdef class HostCore(GroupCore):
         replica.member = m
         if not self.host.replicas.push(replica) or m.lease == NULL or m.applied == NULL or m.gauges == NULL:
             raise MemoryError("no memory for a member")
-        # relaxed: no other thread is there yet
-        m.gauges.member_id.store(m.id, memory_order_relaxed)
+        gauge_set(&m.gauges.member_id, m.id)
         m.snapshots.every = options.snapshot_every
         m.transfer.hold_bytes = options.snapshot_hold_bytes
         if machine is not None:

@@ -18,11 +18,11 @@ is written in Python is asked for its dump, by its own thread, and gives it betw
 from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.state_machine cimport MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
+from tenure._host.gauges cimport gauge_add, gauge_set
 from tenure._host.log_writer cimport WriteJob, write_job_free, writer_push
 from tenure._host.member_state cimport Member
 from tenure._host.python_machine cimport python_ask_dump
@@ -184,7 +184,7 @@ cdef uint64_t snapshots_request(Member* m) noexcept nogil:
 
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil:
     m.snapshots.retry_ns = monotonic_ns + RETRY_NS
-    m.gauges.snapshots_failed.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    gauge_add(&m.gauges.snapshots_failed, 1)
 
 
 cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
@@ -285,11 +285,10 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
         # the configuration is the one at the cut, whatever was applied since
         raft_note_snapshot(m.raft, job.snapshot.index, &job.snapshot.configuration)
         snapshots_forget(m)
-        # relaxed: statistics
-        m.gauges.snapshots.fetch_add(1, memory_order_relaxed)
-        m.gauges.snapshot_index.store(job.snapshot.index, memory_order_relaxed)
-        m.gauges.snapshot_bytes.store(job.bytes, memory_order_relaxed)
-        m.gauges.snapshot_ns.store(job.took_ns, memory_order_relaxed)
+        gauge_add(&m.gauges.snapshots, 1)
+        gauge_set(&m.gauges.snapshot_index, job.snapshot.index)
+        gauge_set(&m.gauges.snapshot_bytes, job.bytes)
+        gauge_set(&m.gauges.snapshot_ns, job.took_ns)
     snapshot_job_free(job)
     return OK if mark_log(m, &m.snapshots.previous) else ERR_MEMORY
 

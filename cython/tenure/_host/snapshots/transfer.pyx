@@ -23,10 +23,10 @@ that waits for a snapshot and is not heard of for SILENT_NS is offered the lates
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.state_machine cimport MACHINE_OK
 from tenure._core.vec cimport Vec
+from tenure._host.gauges cimport gauge_add, gauge_set
 from tenure._host.member_state cimport Download, Member, SnapshotPeer, Transfer
 from tenure._host.snapshots.scheduling cimport snapshots_count_failure, snapshots_forget, snapshots_is_harmless
 from tenure._host.snapshots.snapshotter cimport (
@@ -156,7 +156,7 @@ cdef void send_piece(Member* m, const SnapshotJob* job) noexcept nogil:
         peer.serving = False
     if job.code == STORAGE_CORRUPT and job.snapshot.index == m.snapshots.latest.index:
         m.snapshots.renew = True
-        m.gauges.snapshots_damaged.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+        gauge_add(&m.gauges.snapshots_damaged, 1)
     if job.code != STORAGE_OK or job.piece.size == 0:
         say_gone(m, job.peer, job.snapshot.index, job.snapshot.term)
         return
@@ -322,7 +322,7 @@ cdef int resumed(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
         t.download.bytes_of = job.bytes_of
         t.download.received = job.offset
         if job.offset:
-            m.gauges.snapshots_resumed.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+            gauge_add(&m.gauges.snapshots_resumed, 1)
     if t.receiving:
         choose_download(m)
         ask(m, True, monotonic_ns)
@@ -408,7 +408,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
     t.download.received += job.bytes
-    m.gauges.snapshot_received_bytes.fetch_add(job.bytes, memory_order_relaxed)  # relaxed: statistics
+    gauge_add(&m.gauges.snapshot_received_bytes, job.bytes)
     if job.load == NULL:
         choose_download(m)
         ask(m, True, monotonic_ns)
@@ -478,9 +478,8 @@ cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil:
     m.snapshots.compact_to = 0
     m.snapshots.applied_bytes = 0
     m.snapshots.renew = False
-    # relaxed: statistics
-    m.gauges.snapshots_installed.fetch_add(1, memory_order_relaxed)
-    m.gauges.snapshot_index.store(snapshot.index, memory_order_relaxed)
+    gauge_add(&m.gauges.snapshots_installed, 1)
+    gauge_set(&m.gauges.snapshot_index, snapshot.index)
     return adopted
 
 

@@ -23,7 +23,7 @@ from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_now_ns
 from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, forwarder_submit_in_line
 from tenure._host.member cimport (
-    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read,
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
 )
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._raft.types cimport (
@@ -317,7 +317,7 @@ cdef void ask_read_index(Front* f) noexcept nogil:
         return
     caller.waiter = NULL
     caller.completion = &batch.completion
-    member_read(f.member, &caller, clock_now_ns())
+    member_read_batch(f.member, &caller, batch.ops.size, clock_now_ns())
 
 
 # ------------------------------------------------------------------------------------------------------------ passes

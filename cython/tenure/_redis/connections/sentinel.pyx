@@ -10,9 +10,9 @@ client that is sent to yesterday's leader loses nothing: it is passed on to toda
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcpy, strlen
-from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.vec cimport Vec
+from tenure._host.gauges cimport gauge_get
 from tenure._host.peers.roster cimport ROSTER_ADDRESS_BYTES
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_raw, reply_simple, resp_format
 from tenure._raft.types cimport LEADER
@@ -25,8 +25,7 @@ cdef enum:
 
 cdef const char* role_of(const Front* f) noexcept nogil:
     """Every member takes reads and writes; `role` says which of them is the leader now."""
-    # relaxed: as it stood at the end of the loop's last pass
-    if f.member.gauges.role.load(memory_order_relaxed) == LEADER:
+    if gauge_get(&f.member.gauges.role) == LEADER:
         return b"master"
     return b"slave"                                       # the word that clients look for
 
@@ -57,10 +56,9 @@ cdef bint role_of_leader(Vec[char]* out, const Front* f, const Places* table) no
     if table != NULL:
         for i in range(table.count):
             count += all[i].id != table.self_id
-    # relaxed: as in role_of
     enough = (
         reply_array(out, 3) and bulk_text(out, b"master")
-        and reply_integer(out, <int64_t>f.member.gauges.last_index.load(memory_order_relaxed)) and reply_array(out, count)
+        and reply_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index)) and reply_array(out, count)
     )
     if count != 0:
         for i in range(table.count):
@@ -77,14 +75,13 @@ cdef bint role(ClientSide* s, Client* c) noexcept nogil:
     cdef const Places* table = places_in(s.places)
     cdef const Place* leader = places_leader(table)
     cdef Vec[char]* out = &c.output
-    # relaxed, both: as in role_of
-    if f.member.gauges.role.load(memory_order_relaxed) == LEADER:
+    if gauge_get(&f.member.gauges.role) == LEADER:
         return role_of_leader(out, f, table)
     return (
         reply_array(out, 5) and bulk_text(out, b"slave") and bulk_text(out, host_of(leader, b""))
         and reply_integer(out, leader.port if leader != NULL else 0)
         and bulk_text(out, b"connected" if leader != NULL and leader.connected else b"connect")
-        and reply_integer(out, <int64_t>f.member.gauges.last_index.load(memory_order_relaxed))
+        and reply_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index))
     )
 
 
@@ -126,8 +123,7 @@ cdef bint put_master(
 ) noexcept nogil:
     return (
         reply_map(out, 9, protocol) and put_instance(out, name, leader, b"master")
-        # relaxed: as in role_of
-        and number_pair(out, b"config-epoch", <int64_t>f.member.gauges.term.load(memory_order_relaxed))
+        and number_pair(out, b"config-epoch", <int64_t>gauge_get(&f.member.gauges.term))
         and number_pair(out, b"num-slaves", table.count - 1) and number_pair(out, b"num-other-sentinels", table.count - 1)
         and number_pair(out, b"quorum", table.quorum)
     )
@@ -188,8 +184,7 @@ cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t coun
     cdef const Key* what = &arguments[1]
     cdef Vec[char]* out = &c.output
     cdef char text[256]
-    # relaxed: as in role_of
-    cdef uint64_t own_id = f.member.gauges.member_id.load(memory_order_relaxed)
+    cdef uint64_t own_id = gauge_get(&f.member.gauges.member_id)
     cdef bint alone = is_word(what, b"myid") or is_word(what, b"masters"), enough
     cdef uint32_t i
     if not (

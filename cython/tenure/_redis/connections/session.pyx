@@ -12,6 +12,7 @@ from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_expiry_ns
 from tenure._core.posix cimport getpid
 from tenure._core.vec cimport Vec
+from tenure._host.gauges cimport gauge_get
 from tenure._host.member cimport MemberGauges
 from tenure._net.resp cimport (
     reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_raw, reply_simple,
@@ -372,9 +373,8 @@ cdef bint put_places(Vec[char]* text, const ClientSide* s) noexcept nogil:
     cdef const Place* all
     cdef uint32_t slaves = 0, i
     cdef bint enough = True
-    # relaxed: as it stood at the end of the loop's last pass
-    cdef int64_t offset = <int64_t>s.front.member.gauges.last_index.load(memory_order_relaxed)
-    if s.front.member.gauges.role.load(memory_order_relaxed) != LEADER:
+    cdef int64_t offset = <int64_t>gauge_get(&s.front.member.gauges.last_index)
+    if gauge_get(&s.front.member.gauges.role) != LEADER:
         if leader != NULL:
             enough = (
                 put_text(text, b"master_host:") and put_text(text, leader.host) and put_text(text, b"\r\n")
@@ -443,15 +443,15 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
     if wanted(arguments, count, b"stats"):
         enough = enough and heading(text, b"# Stats\r\n") and put_stats(text, &counts)
     if wanted(arguments, count, b"replication"):
-        # relaxed: numbers for people, as they stood at the end of the loop's last pass
+        # as they stood at the end of the loop's last pass
         enough = (
             enough and heading(text, b"# Replication\r\nrole:")
             and put_text(text, role_of(f)) and put_text(text, b"\r\n") and put_places(text, s)
-            and put_field(text, b"member_id", <int64_t>m.member_id.load(memory_order_relaxed))
-            and put_field(text, b"leader_id", <int64_t>m.leader.load(memory_order_relaxed))
-            and put_field(text, b"term", <int64_t>m.term.load(memory_order_relaxed))
-            and put_field(text, b"commit_index", <int64_t>m.commit.load(memory_order_relaxed))
-            and put_field(text, b"applied_index", <int64_t>m.applied.load(memory_order_relaxed))
+            and put_field(text, b"member_id", <int64_t>gauge_get(&m.member_id))
+            and put_field(text, b"leader_id", <int64_t>gauge_get(&m.leader))
+            and put_field(text, b"term", <int64_t>gauge_get(&m.term))
+            and put_field(text, b"commit_index", <int64_t>gauge_get(&m.commit_index))
+            and put_field(text, b"applied_index", <int64_t>gauge_get(&m.applied_index))
             and put_field(text, b"lease_remaining_ms", max(remaining_ns, <int64_t>0) // 1000000)
         )
     if wanted(arguments, count, b"cluster"):

@@ -1,0 +1,84 @@
+"""A member's latency histograms, and what it remembers of the lapses of its lease."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from bisect import bisect_left
+
+import pytest
+from tests.integration.cli.processes import environment, wait_until
+
+from tenure.config import Config
+from tenure.errors import Timeout
+from tenure.testing import Cluster
+
+
+def lapses(engine, cause):
+    return [one for one in engine.history()["lapses"] if one["cause"] == cause]
+
+
+def test_histograms_count_each_call_with_no_more_time_than_its_caller_waited():
+    with Cluster(1) as cluster:
+        store = cluster.leader
+        for kind, call in (("write", lambda: store.increment("n")), ("quorum_read", store.engine.linearizable_read)):
+            call()
+            began_ns = time.monotonic_ns()
+            before = store.engine.history()["histograms"][kind]
+            call()
+            after = store.engine.history()["histograms"][kind]
+            took_ns = after["sum_ns"] - before["sum_ns"]
+            assert 0 < took_ns < time.monotonic_ns() - began_ns
+            before["counts"][bisect_left(after["bounds_ns"], took_ns)] += 1
+            assert after["counts"] == before["counts"]
+
+
+@pytest.mark.alone
+def test_the_last_sixteen_transfers_are_remembered_with_their_successors():
+    with Cluster(2) as cluster:
+        for _ in range(36):
+            leader = cluster.wait_for_leader()
+            term = cluster.engines[leader].status().term
+            cluster.engines[leader].transfer_leadership(3 - leader)
+        engine = cluster.engines[leader]
+        wait_until(lambda: engine.history()["lapses"][-1]["ended_ns"], "the end of the lapse")
+        found = engine.history()["lapses"]
+    assert len(found) == 16
+    assert found == sorted(found, key=lambda one: one["began_ns"])
+    assert (found[-1]["cause"], found[-1]["term"], found[-1]["next_leader"]) == ("transfer", term, 3 - leader)
+
+
+@pytest.mark.alone
+def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
+    # The leader steps down no sooner than an election timeout after the last answer; its lease ends before that.
+    with Cluster(2, config=Config(election_timeout_s=2)) as cluster:
+        leader = cluster.leader.engine
+        leader.linearizable_read()
+        cluster.stop(3 - leader.member_id, graceful=False)
+        wait_until(lambda: leader.try_lease_read() is None, "the end of the lease")
+        with pytest.raises(Timeout):
+            leader.lease_read(timeout=0.2)
+        assert [(one["quorum_reads"], one["ended_ns"]) for one in lapses(leader, "no_quorum")] == [(1, 0)]
+
+
+PAUSE = """
+import os, signal, time, tenure.testing
+with tenure.testing.Cluster(1) as cluster:
+    engine = cluster.leader.engine
+    while engine.status().counters["lease_renewals"] < 2:
+        time.sleep(0.01)
+    os.kill(os.getpid(), signal.SIGSTOP)
+    engine.linearizable_read()
+    print(engine.history()["lapses"][-1]["cause"])
+"""
+
+
+def test_a_suspended_leader_blames_the_pause():
+    with subprocess.Popen([sys.executable, "-c", PAUSE], env=environment(), stdout=subprocess.PIPE) as process:
+        os.waitpid(process.pid, os.WUNTRACED)
+        time.sleep(Config().election_timeout_s)  # longer than any lease
+        process.send_signal(signal.SIGCONT)
+        assert process.communicate(timeout=30)[0] == b"paused\n"
