@@ -5,10 +5,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from tenure.coordinator.coordinator import Coordinator
-
 if TYPE_CHECKING:
     from tenure._store.machine import KeyValueMachine
+    from tenure.coordinator.coordinator import Coordinator
     from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
     from tenure.coordinator.locks import AsyncLock, Lock
     from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
@@ -34,6 +33,7 @@ MODULE_OF = {
     "AsyncKeyValue": "keyvalue",
     "AsyncLock": "locks",
     "Change": "watching",
+    "Coordinator": "coordinator",
     "KeyValue": "keyvalue",
     "Lock": "locks",
     "ShardedCoordinator": "sharded",

@@ -10,9 +10,9 @@ import math
 import re
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from tenure._redis.codec import ReplyError, decode, encode
 from tenure.coordinator.clock import now_s
-from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
+from tenure.coordinator.encoding import ReplyError, decode, encode, transaction
+from tenure.errors import Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -93,6 +93,11 @@ def settle(keys: Iterable[bytes]) -> bytes:
     return encode((b"EXISTS", *keys))
 
 
+def settle_all(database: int) -> bytes:
+    """An empty transaction with a range: the leader removes all expired keys before it checks a range."""
+    return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
+
+
 # ------------------------------------------------------------------------------------------------------------- answers
 
 
@@ -113,6 +118,8 @@ def outcome(result: ProposalResult) -> Any:
 
 def refusal(reply: str) -> TenureError:
     """The error for a reply that is one."""
+    if reply.startswith("CHANGED"):
+        return Conflict("something that was read has changed meanwhile")
     if reply.startswith("OOM"):
         return StoreFull("the store has reached max_memory_bytes: only what frees memory is carried out")
     if "was executed" in reply:

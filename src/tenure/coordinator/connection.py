@@ -9,8 +9,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from tenure._redis.codec import ReplyError
 from tenure.coordinator.clock import now_s
+from tenure.coordinator.encoding import ReplyError
 
 if TYPE_CHECKING:
     import ssl

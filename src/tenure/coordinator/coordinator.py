@@ -20,7 +20,7 @@ from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.closable_fence import ClosableFence
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
-from tenure.coordinator.backend import awaited
+from tenure.coordinator.dispatcher import awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State
 from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 from heapq import merge
 from typing import TYPE_CHECKING
 
-from tenure._store import transaction
+from tenure.coordinator.encoding import transaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure._store.held_state import Snapshot
+    from tenure.coordinator.backend import HeldState
+
 
 __all__ = ["Draft", "Instant"]
 
@@ -27,7 +28,7 @@ class Instant:
 
     __slots__ = ("database", "state")
 
-    def __init__(self, state: Snapshot, database: int = 0) -> None:
+    def __init__(self, state: HeldState, database: int = 0) -> None:
         self.state = state
         self.database = database
 
@@ -57,7 +58,7 @@ class Draft(Instant):
 
     __slots__ = ("_keys", "_ranges", "_writes")
 
-    def __init__(self, state: Snapshot, database: int = 0) -> None:
+    def __init__(self, state: HeldState, database: int = 0) -> None:
         super().__init__(state, database)
         self._keys: dict[bytes, bool] = {}
         self._ranges: list[tuple[bytes, bytes | None]] = []

@@ -1,7 +1,7 @@
 """`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
 
 A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
-this process. Under a lease both are one compiled call, see `LeaseReads`; what is written here is the general way. A
+this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A
 write is a request that the leader decides: does the key exist, what does it hold. So two callers never race between a
 look and a write. Any thread may call anything; `aio` is the same for asyncio.
 
@@ -12,26 +12,23 @@ clocks do. In the last moment of a life the leader is asked.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from tenure._store.lease_reads import LeaseReads
-from tenure._store.reading import UNDECIDED
 from tenure.coordinator import commands
-from tenure.coordinator.backend import awaited
-from tenure.coordinator.commands import deadline_of, key_bytes, left_of, outcome, seconds, several, whole
+from tenure.coordinator.commands import key_bytes, outcome, seconds, several, whole
+from tenure.coordinator.encoding import UNDECIDED, LeaseReads
 from tenure.coordinator.instant import Instant
 from tenure.coordinator.locks import AsyncLock, Lock
-from tenure.coordinator.snapshots import NEVER_SETTLED, Snapshot, newest, newest_for_asyncio
+from tenure.coordinator.snapshots import Snapshot, span
 from tenure.coordinator.transactions import Transactions
-from tenure.coordinator.watching import Alarm, watcher
-from tenure.errors import OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 
     from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Dispatcher
+    from tenure.coordinator.backend import Backend
     from tenure.coordinator.commands import Key, Pairs
+    from tenure.coordinator.dispatcher import Dispatcher
     from tenure.coordinator.transactions import Transaction
     from tenure.coordinator.watching import Change, Place
     from tenure.engine.aio import AsyncEngine
@@ -63,37 +60,31 @@ class KeyValue(LeaseReads):
         transactions: what makes them, for adapters.
     """
 
+    transactions: Transactions
+
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        super().__init__(coordinator.fence, machine)
-        self._coordinator = coordinator
-        self._machine = machine
-        self.transactions = Transactions(coordinator, machine)
-        self._alarm = Alarm(coordinator, machine)
+        from tenure.coordinator.member_backend import MemberBackend  # needs the compiled core
+
+        self._bind(MemberBackend(coordinator, machine))
+
+    def _bind(self, backend: Backend) -> None:
+        """Initialise it over any backend; the public constructor takes a member's."""
+        super().__init__(*backend.lease_source)
+        self._backend = backend
+        self.transactions = Transactions(backend)
 
     # ------------------------------------------------------------------------------------------------------- reads
 
     def _get_generally(self, key: Key, timeout: float | None) -> bytes | None:
         """`get`, where the lease does not answer it."""
-        key, deadline = key_bytes(key), deadline_of(timeout)
-        self._fence(timeout)
-        value = self._machine.get(key, False)
-        if value is UNDECIDED:
-            self._settle((key,), deadline)
-            value = self._machine.get(key, True)
-        return value
+        return self._backend.get(key_bytes(key), timeout)
 
     def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
         now = self._get_many_now(keys, timeout)
         if now is not UNDECIDED:
             return now
-        wanted, deadline = several(keys), deadline_of(timeout)
-        self._fence(timeout)
-        values = self._machine.get_many(wanted, False)
-        if values is UNDECIDED:
-            self._settle(wanted, deadline)
-            values = self._machine.get_many(wanted, True)
-        return values
+        return self._backend.get_many(several(keys), timeout)
 
     def exists(self, key: Key, *, timeout: float | None = None) -> bool:
         """Whether `key` has a value."""
@@ -104,17 +95,11 @@ class KeyValue(LeaseReads):
         left_ms = self._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        key, deadline = key_bytes(key), deadline_of(timeout)
-        self._fence(timeout)
-        left_ms = self._machine.life(key, False)
-        if left_ms is UNDECIDED:
-            self._settle((key,), deadline)
-            left_ms = self._machine.life(key, True)
-        return seconds(left_ms)
+        return seconds(self._backend.ttl_ms(key_bytes(key), timeout))
 
     def snapshot(self, *, timeout: float | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
-        return Snapshot(Instant(newest(self._coordinator, self._machine, timeout)))
+        return Snapshot(Instant(self._backend.hold(timeout)))
 
     def items(
         self,
@@ -128,17 +113,6 @@ class KeyValue(LeaseReads):
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values of one instant, which is that of this call; see `Snapshot.items`."""
         return self.snapshot(timeout=timeout).items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
-
-    def _fence(self, timeout: float | None) -> None:
-        if self._coordinator.try_lease_read() is None:
-            self._coordinator.linearizable_read(timeout=timeout)
-
-    def _settle(self, keys: Iterable[bytes], deadline: float | None) -> None:
-        """Have the leader say whether they have ended."""
-        try:
-            self._coordinator.dispatch(commands.settle(keys), timeout=left_of(deadline))
-        except OutcomeUnknown as unknown:  # of a request that changes nothing
-            raise Timeout(NEVER_SETTLED) from unknown
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -225,7 +199,7 @@ class KeyValue(LeaseReads):
         return bool(self._run(commands.persist(key), timeout))
 
     def _run(self, command: bytes, timeout: float | None) -> Any:
-        return outcome(self._coordinator.dispatch_once(command, timeout=timeout))
+        return outcome(self._backend.dispatch_once(command, timeout=timeout))
 
     # ------------------------------------------------------------------------------------------------ transactions
 
@@ -266,7 +240,7 @@ class KeyValue(LeaseReads):
             Compacted: the changes since then are no longer kept, or the store was flushed: begin with a snapshot.
             Closed: the member was closed.
         """
-        return self._alarm.changes(watcher(self._machine, prefix, self.snapshot().version if after is None else after))
+        return self._backend.changes(*span(prefix, None, None), self.snapshot().version if after is None else after)
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
         """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
@@ -279,11 +253,11 @@ class KeyValue(LeaseReads):
         Raises:
             Timeout: when the block is entered: another client has the lock.
         """
-        return Lock(self._coordinator, key_bytes(name), ttl, timeout)
+        return Lock(self._backend, key_bytes(name), ttl, timeout)
 
     def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
         """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
-        return Lock(self._coordinator, ROLE + key_bytes(role), ttl, timeout)
+        return Lock(self._backend, ROLE + key_bytes(role), ttl, timeout)
 
     # ---------------------------------------------------------------------------------------------- as a dictionary
 
@@ -317,29 +291,34 @@ class KeyValue(LeaseReads):
 
     def __len__(self) -> int:
         """How many keys this member holds by now, without a fence; those that have ended until they are removed."""
-        return self._machine.count()
+        return self._backend.count()
 
     @property
     def state_hash(self) -> int:
         """Equal on all members that have applied the same entries; this member's, without a fence."""
-        return self._machine.state_hash
+        return self._backend.state_hash()
 
     @property
     def aio(self) -> AsyncKeyValue:
         """The same calls for asyncio; over an engine that has `aio` itself."""
-        return AsyncKeyValue(self._coordinator, awaited(self._coordinator.engine), self._machine, self)
+        self._backend.check_asyncio()
+        return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
 
 
 class AsyncKeyValue:
     """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
 
+    transactions: Transactions
+
     def __init__(self, coordinator: Dispatcher, engine: AsyncEngine, machine: KeyValueMachine, store: KeyValue) -> None:
-        self._coordinator = coordinator
-        self._engine = engine
-        self._machine = machine
+        """Only `store` is used. The other arguments remain for programs that pass them."""
+        self._bind(store)
+
+    def _bind(self, store: KeyValue) -> Self:
         self._store = store
+        self._backend = store._backend
         self.transactions = store.transactions
-        self._alarm = store._alarm
+        return self
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Raises a `TypeError`, as of a `KeyValue`."""
@@ -352,26 +331,14 @@ class AsyncKeyValue:
         now = self._store._get_now(key, timeout)
         if now is not UNDECIDED:
             return now
-        key, deadline = key_bytes(key), deadline_of(timeout)
-        await self._fence(timeout)
-        value = self._machine.get(key, False)
-        if value is UNDECIDED:
-            await self._settle((key,), deadline)
-            value = self._machine.get(key, True)
-        return value
+        return await self._backend.get_for_asyncio(key_bytes(key), timeout)
 
     async def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:  # noqa: ASYNC109
         """As `KeyValue.get_many`."""
         now = self._store._get_many_now(keys, timeout)
         if now is not UNDECIDED:
             return now
-        wanted, deadline = several(keys), deadline_of(timeout)
-        await self._fence(timeout)
-        values = self._machine.get_many(wanted, False)
-        if values is UNDECIDED:
-            await self._settle(wanted, deadline)
-            values = self._machine.get_many(wanted, True)
-        return values
+        return await self._backend.get_many_for_asyncio(several(keys), timeout)
 
     async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.exists`."""
@@ -382,17 +349,11 @@ class AsyncKeyValue:
         left_ms = self._store._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        key, deadline = key_bytes(key), deadline_of(timeout)
-        await self._fence(timeout)
-        left_ms = self._machine.life(key, False)
-        if left_ms is UNDECIDED:
-            await self._settle((key,), deadline)
-            left_ms = self._machine.life(key, True)
-        return seconds(left_ms)
+        return seconds(await self._backend.ttl_ms_for_asyncio(key_bytes(key), timeout))
 
     async def snapshot(self, *, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
-        return Snapshot(Instant(await newest_for_asyncio(self._coordinator, self._engine, self._machine, timeout)))
+        return Snapshot(Instant(await self._backend.hold_for_asyncio(timeout)))
 
     async def items(
         self,
@@ -410,19 +371,6 @@ class AsyncKeyValue:
             yield pair
             if number % BREATH == 0:
                 await asyncio.sleep(0)
-
-    async def _fence(self, timeout_s: float | None) -> None:
-        if self._coordinator.try_lease_read() is not None:
-            return
-        self._coordinator.check()
-        await self._engine.linearizable_read(timeout=timeout_s)
-
-    async def _settle(self, keys: Iterable[bytes], deadline: float | None) -> None:
-        self._coordinator.check()
-        try:
-            await self._engine.propose(commands.settle(keys), timeout=left_of(deadline), **self._coordinator.how)
-        except OutcomeUnknown as unknown:  # of a request that changes nothing
-            raise Timeout(NEVER_SETTLED) from unknown
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -515,17 +463,16 @@ class AsyncKeyValue:
 
     async def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
         """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
-        place = (await self.snapshot()).version if after is None else after
-        async for change in self._alarm.changes_for_asyncio(watcher(self._machine, prefix, place)):
+        async for change in self._backend.changes_for_asyncio(*span(prefix, None, None), after):
             yield change
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
         """As `KeyValue.lock`, for `async with`."""
-        return AsyncLock(self._coordinator, key_bytes(name), ttl, timeout)
+        return AsyncLock(self._backend, key_bytes(name), ttl, timeout)
 
     def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
         """As `KeyValue.elected`, for `async with`."""
-        return AsyncLock(self._coordinator, ROLE + key_bytes(role), ttl, timeout)
+        return AsyncLock(self._backend, ROLE + key_bytes(role), ttl, timeout)
 
     async def _run(self, command: bytes, timeout_s: float | None) -> Any:
-        return outcome(await self._coordinator.dispatch_once_for_asyncio(command, timeout_s))
+        return outcome(await self._backend.dispatch_once_for_asyncio(command, timeout_s))

@@ -18,16 +18,16 @@ import secrets
 import threading
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
-from tenure._store import locks
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, left_of, ttl_ms
+from tenure.coordinator.encoding import locks
 from tenure.coordinator.forks import PerProcess, this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from tenure.coordinator.backend import Dispatcher
+    from tenure.coordinator.backend import Requests
     from tenure.coordinator.forks import Process
     from tenure.engine.protocol import ProposalResult
 
@@ -209,8 +209,8 @@ class Lock:
         lost: an event, set once it may be somebody else's although it was not given back.
     """
 
-    def __init__(self, coordinator: Dispatcher, name: bytes, ttl: float, timeout: float | None) -> None:
-        self._coordinator = coordinator
+    def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
+        self._backend = coordinator
         self._claim = Claim(name, ttl)
         self._timeout = timeout
         self._turn = PerProcess(threading.RLock)
@@ -223,7 +223,7 @@ class Lock:
         return self._claim.token
 
     def __enter__(self) -> Self:
-        self._coordinator.check()
+        self._backend.check()
         deadline = deadline_of(self._timeout)
         if not self._turn.get().acquire(timeout=-1 if self._timeout is None else max(0.0, self._timeout)):
             raise Timeout(TAKEN)
@@ -249,7 +249,7 @@ class Lock:
             with contextlib.suppress(StopIteration):
                 request, limit_s = next(steps)
                 while True:
-                    request, limit_s = steps.send(self._coordinator.dispatch_once(request, timeout=limit_s))
+                    request, limit_s = steps.send(self._backend.dispatch_once(request, timeout=limit_s))
             self._keeper.start()
         except BaseException as error:
             self._over.set()
@@ -275,14 +275,14 @@ class Lock:
 
     def _give_back(self, claim: Claim, limit_s: float) -> None:
         with contextlib.suppress(TenureError):  # it ends by itself
-            self._coordinator.dispatch_once(claim.ask(locks.GIVE_BACK), timeout=limit_s)
+            self._backend.dispatch_once(claim.ask(locks.GIVE_BACK), timeout=limit_s)
 
     def _keep(self, claim: Claim, over: threading.Event) -> None:
         while not over.wait(claim.until_renewal_s()):
             request, limit_s = claim.renew()
             kept = True
             with contextlib.suppress(TenureError):  # there is time to ask again
-                kept = claim.was_renewed(self._coordinator.dispatch_once(request, timeout=limit_s))
+                kept = claim.was_renewed(self._backend.dispatch_once(request, timeout=limit_s))
             if not kept or claim.is_lost():
                 self.lost.set()
                 return
@@ -297,8 +297,8 @@ class AsyncLock:
         lost: an event, set once it may be somebody else's although it was not given back.
     """
 
-    def __init__(self, coordinator: Dispatcher, name: bytes, ttl: float, timeout: float | None) -> None:
-        self._coordinator = coordinator
+    def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
+        self._backend = coordinator
         self._claim = Claim(name, ttl)
         self._timeout = timeout
         self._turn = PerProcess(asyncio.Lock)
@@ -312,7 +312,7 @@ class AsyncLock:
         return self._claim.token
 
     async def __aenter__(self) -> Self:
-        self._coordinator.check()
+        self._backend.check()
         if self._depth == 0 or self._claim.is_inherited or self._owner is not asyncio.current_task():
             await self._begin(deadline_of(self._timeout))
         self._depth += 1
@@ -341,7 +341,7 @@ class AsyncLock:
         try:
             request, limit_s = next(steps)
             while True:
-                request, limit_s = steps.send(await self._coordinator.dispatch_once_for_asyncio(request, limit_s))
+                request, limit_s = steps.send(await self._backend.dispatch_once_for_asyncio(request, limit_s))
         except StopIteration:
             pass
         except (Exception, asyncio.CancelledError) as error:
@@ -368,7 +368,7 @@ class AsyncLock:
 
     async def _give_back(self, claim: Claim) -> None:
         with contextlib.suppress(TenureError):  # it ends by itself
-            await self._coordinator.dispatch_once_for_asyncio(claim.ask(locks.GIVE_BACK), claim.leave_s)
+            await self._backend.dispatch_once_for_asyncio(claim.ask(locks.GIVE_BACK), claim.leave_s)
 
     async def _keep(self, claim: Claim) -> None:
         while True:
@@ -376,7 +376,7 @@ class AsyncLock:
             request, limit_s = claim.renew()
             kept = True
             with contextlib.suppress(TenureError):  # there is time to ask again
-                kept = claim.was_renewed(await self._coordinator.dispatch_once_for_asyncio(request, limit_s))
+                kept = claim.was_renewed(await self._backend.dispatch_once_for_asyncio(request, limit_s))
             if not kept or claim.is_lost():
                 self.lost.set()
                 return

@@ -16,24 +16,24 @@ import math
 import ssl
 import threading
 import time
+from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from tenure._redis.codec import ReplyError
-from tenure._store import locks, transaction
 from tenure.coordinator.clock import now_s
+from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import refusal
 from tenure.coordinator.connection import Connection
+from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
 from tenure.coordinator.sessions import Session
 from tenure.engine.addresses import dialled
-from tenure.engine.protocol import ProposalResult, State
+from tenure.engine.protocol import ProposalResult
 from tenure.errors import (
     Closed,
-    Conflict,
     CredentialsError,
     InvalidArgument,
     OutcomeUnknown,
@@ -43,17 +43,12 @@ from tenure.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
-    from tenure._core.closable_fence import ClosableFence
-    from tenure._store.machine import KeyValueMachine
+    from tenure.coordinator.backend import HeldState
     from tenure.coordinator.commands import Key
-    from tenure.coordinator.snapshots import Snapshot
     from tenure.coordinator.transactions import Transaction
     from tenure.coordinator.watching import Change, Place
-    from tenure.engine.aio import AsyncEngine
-    from tenure.engine.native import NativeEngine
-    from tenure.engine.protocol import Engine
 
 __all__ = ["Connected", "connect"]
 
@@ -65,6 +60,7 @@ NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")  # replies that say: not carried out, and another time or member may
 NEEDS_A_MEMBER = "this needs a member in this process: `tenure.open`"
+USE_RUN = "reads over a connection would block the event loop: use `run`, whose function has a thread"
 MOST_THREADS = 256  # that wait for asyncio's callers; as many more wait for locks
 
 T = TypeVar("T")
@@ -118,7 +114,6 @@ class Here(threading.local):
     """What a thread knows of the call that it makes."""
 
     caller = PRESENT
-    timeout_s: float | None = None
 
 
 class Own:
@@ -133,8 +128,8 @@ class Own:
         self.waiting_threads = ThreadPoolExecutor(MOST_THREADS, "tenure-wait")  # else none is left to give a lock back
 
 
-class Remote:
-    """The members that can be reached: it carries requests and reads, as a `Coordinator` with its machine does."""
+class Remote(CommandReads):
+    """The `Backend` of `tenure.connect`: it asks any member that it can reach."""
 
     def __init__(
         self, addresses: Sequence[tuple[str, int]], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
@@ -146,38 +141,14 @@ class Remote:
         self._timeout_s = timeout_s
         self._own = PerProcess(Own)
         self._closed = False
-        self.how: Mapping[str, Any] = {}
-        self.fence: ClosableFence | None = None
-        self.engine = cast("Engine", self)  # who asks for one wants to know whether it has ended
-
-    # ---- as a coordinator
-
-    @property
-    def state(self) -> State:
-        """Of this end."""
-        return State.CLOSED if self._closed else State.FOLLOWER
 
     def check(self) -> None:
         """Pass while it may be used."""
         if self._closed:
             raise Closed("the connection is closed")
 
-    def try_lease_read(self) -> int | None:
-        """Fences are where reads are served."""
-        return None
-
-    def linearizable_read(self, timeout: float | None = None) -> int:
-        """Notes how long the read may take that this thread is about to make."""
-        self.check()
-        self._own.get().here.timeout_s = timeout
-        return 0
-
-    def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult:
-        """Have the leader evaluate a request."""
-        return self.dispatch_once(command, timeout=timeout)
-
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
-        """The same: it is counted once in any case."""
+        """See `Backend`."""
         kind = KINDS.get(locks.kind_of(request))
         if kind is not None:  # a repetition finds the same holder
             command = b"TENURE.TAKE" if kind is Kind.WAIT else b"TENURE.CALL"
@@ -185,22 +156,22 @@ class Remote:
         own = self._own.get()
         session = own.session
         try:
-            return session.propose(cast("NativeEngine", self), request, timeout)
+            return self._call(session, request, timeout)
         except InvalidArgument as refused:
             if refused.details.get("reason") != NUMBER_TAKEN:
                 raise
         if own.session is session:  # it is shared with a copy of this process, as of a machine that was cloned
             own.session = Session()
-        return own.session.propose(cast("NativeEngine", self), request, timeout)
+        return self._call(own.session, request, timeout)
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
         """The same."""
         waits = locks.kind_of(request) == locks.TAKE
         return await self.in_thread(partial(self.dispatch_once, request, timeout=timeout_s), waits=waits)
 
-    def propose(self, request: bytes, *, timeout: float | None, repeatable: bool) -> ProposalResult:
-        """What `Session` hands on."""
-        return ProposalResult(0, 0, self.ask([b"TENURE.CALL", request], timeout, Kind.WRITE))
+    def _call(self, session: Session, request: bytes, timeout_s: float | None) -> ProposalResult:
+        with session.numbered(request) as numbered:
+            return ProposalResult(0, 0, self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
 
     async def in_thread(self, call: Callable[[], T], *, waits: bool = False) -> T:
         """What waits for a socket, beside the event loop; `waits`: perhaps for as long as its caller does."""
@@ -222,33 +193,34 @@ class Remote:
             caller.leave()
             raise
 
-    # ---- as a machine
-
-    def get(self, key: bytes, settled: bool = False) -> bytes | None:
-        """See `KeyValueMachine.get`, of the newest state."""
-        return cast("bytes | None", self._read([b"GET", key]))
-
-    def get_many(self, keys: list[bytes], settled: bool = False) -> list[bytes | None]:
-        """The same of several keys."""
-        return cast("list[bytes | None]", self._read([b"MGET", *keys])) if keys else []
-
-    def life(self, key: bytes, settled: bool = False) -> int | None:
-        """See `KeyValueMachine.life`."""
-        left_ms = cast("int", self._read([b"PTTL", key]))
-        return None if left_ms == -2 else left_ms
-
-    def count(self) -> int:
-        """How many keys there are."""
-        return cast("int", self._read([b"DBSIZE"]))
-
-    def hold(self) -> RemoteState:
-        """One instant, for as long as what is read of it stays unchanged."""
-        return RemoteState(self, self._own.get().here.timeout_s)
-
-    def _read(self, words: Sequence[bytes]) -> object:
-        here = self._own.get().here
-        timeout_s, here.timeout_s = here.timeout_s, None
+    def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `CommandReads`."""
         return self.ask(words, timeout_s)
+
+    async def read_for_asyncio(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `CommandReads`."""
+        return await self.in_thread(partial(self.ask, words, timeout_s))
+
+    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
+        """Refused: reading the state would block the event loop."""
+        raise InvalidArgument(USE_RUN, field="snapshot")
+
+    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+        """Refused: only members report changes."""
+        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
+
+    def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
+        """Refused: only members report changes."""
+        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
+
+    def state_hash(self) -> int:
+        """Refused: only members have a state."""
+        raise InvalidArgument(NEEDS_A_MEMBER, field="state_hash")
+
+    def date_ms(self) -> int:
+        """See `Backend`."""
+        seconds, microseconds = self.ask([b"TIME"], None)
+        return int(seconds) * 1000 + int(microseconds) // 1000
 
     # ---- connections
 
@@ -377,65 +349,11 @@ class Remote:
 
 def told(reply: str) -> Exception:
     """The error for a reply that is one."""
-    if reply.startswith("CHANGED"):
-        return Conflict("something that was read has changed meanwhile")
     if reply == "ERR not a request":
         return InvalidArgument("the number of this request was another one's", reason=NUMBER_TAKEN)
     if reply.startswith(NOT_ADMITTED):
         return Unauthorized(reply)
     return refusal(reply)
-
-
-class RemoteState:
-    """What `tenure._store.held_state.Snapshot` is to a process with a member; see there."""
-
-    def __init__(self, remote: Remote, timeout_s: float | None) -> None:
-        self._remote = remote
-        self._timeout_s = timeout_s
-        self._keys: dict[bytes, bool] = {}
-        self._ranges: list[tuple[bytes, bytes | None, int]] = []
-        self._version = 0
-
-    @property
-    def version(self) -> int:
-        """The newest state in which all that was read is what it was."""
-        return self._version or cast("int", self._ask(b"", None, b"+", 0)[0])
-
-    def is_settled(self, database: int = 0) -> bool:
-        """The members see to it."""
-        return True
-
-    def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
-        footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
-        words = [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
-        reply: list[Any] = self._remote.ask(words, self._timeout_s)
-        self._version = reply[-3 if most else 0]
-        return reply
-
-    def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """The value of a key, or None."""
-        found = self._ask(key, key + b"\0", b"+", 1)[:-3]
-        self._keys[key] = bool(found)
-        if found and found[1] is None:
-            raise refusal("WRONGTYPE")
-        return found[1] if found else None
-
-    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """How many keys there are from `first` to `end`, with those that have ended."""
-        return 0 if end == b"" else cast("int", self._ask(first, end, b"+", 0)[1])
-
-    def page(
-        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
-    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """Strings from `first` to `end`, and where the next page begins."""
-        if end == b"":
-            return [], None
-        *found, _, passed, more = self._ask(first, end, b"-" if backwards else b"+", most)
-        if more is not None and backwards:
-            more += b"\0"
-        seen = (first if more is None else more, end) if backwards else (first, end if more is None else more)
-        self._ranges.append((*seen, passed))
-        return [pair for pair in zip(found[::2], found[1::2], strict=True) if pair[1] is not None], more
 
 
 class Connected(KeyValue):
@@ -447,16 +365,7 @@ class Connected(KeyValue):
 
     def __init__(self, remote: Remote) -> None:
         self._remote = remote
-        super().__init__(remote, cast("KeyValueMachine", remote))
-
-    @property
-    def state_hash(self) -> int:
-        """Members have one."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="state_hash")
-
-    def watch(self, prefix: Key = b"", *, after: Place | None = None) -> Iterator[Change]:
-        """Members tell of changes."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
+        self._bind(remote)
 
     @property
     def aio(self) -> AsyncConnected:
@@ -485,25 +394,8 @@ class AsyncConnected(AsyncKeyValue):
     """The awaitable calls of a `Connected`; get it as `kv.aio`."""
 
     def __init__(self, store: Connected, remote: Remote) -> None:
-        super().__init__(remote, cast("AsyncEngine", remote), cast("KeyValueMachine", remote), store)
-        self._store = store
+        self._bind(store)
         self._remote = remote
-
-    async def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:  # noqa: ASYNC109
-        """As `KeyValue.get`."""
-        return await self._remote.in_thread(partial(self._store.get, key, timeout=timeout))
-
-    async def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:  # noqa: ASYNC109
-        """As `KeyValue.get_many`."""
-        return await self._remote.in_thread(partial(self._store.get_many, keys, timeout=timeout))
-
-    async def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:  # noqa: ASYNC109
-        """As `KeyValue.ttl`."""
-        return await self._remote.in_thread(partial(self._store.ttl, key, timeout=timeout))
-
-    async def snapshot(self, *, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
-        """Its reads would hold up the event loop."""
-        raise InvalidArgument("use `run`, whose function has a thread", field="snapshot")
 
     async def items(
         self,
@@ -516,13 +408,15 @@ class AsyncConnected(AsyncKeyValue):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`; all of them are there before the first is given."""
-        how = {"start": start, "stop": stop, "reverse": reverse, "limit": limit, "timeout": timeout}
-        for pair in await self._remote.in_thread(lambda: list(self._store.items(prefix, **how))):  # type: ignore[arg-type]
+        items = partial(
+            self._store.items, prefix, start=start, stop=stop, reverse=reverse, limit=limit, timeout=timeout
+        )
+        for pair in await self._remote.in_thread(lambda: list(items())):
             yield pair
 
     def transaction(self, *, timeout: float | None = None) -> Transaction:
         """Its reads would hold up the event loop."""
-        raise InvalidArgument("use `run`, whose function has a thread", field="transaction")
+        raise InvalidArgument(USE_RUN, field="transaction")
 
     async def run(
         self,
@@ -531,11 +425,14 @@ class AsyncConnected(AsyncKeyValue):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> T:
         """As `KeyValue.run`; `function` runs in a thread of its own and is no coroutine function."""
-        return cast("T", await self._remote.in_thread(partial(self._store.run, function, timeout=timeout)))
 
-    def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
-        """Members tell of changes."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
+        def attempt(transaction: Transaction) -> T:
+            result = function(transaction)
+            if isinstance(result, Awaitable):
+                raise InvalidArgument("function: runs in a thread, so define it without `async`", field="function")
+            return result
+
+        return await self._remote.in_thread(partial(self._store.run, attempt, timeout=timeout))
 
 
 def connect(

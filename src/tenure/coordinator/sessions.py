@@ -12,15 +12,13 @@ from collections import deque
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from tenure._store import deduplication
 from tenure.coordinator.clock import now_s
+from tenure.coordinator.encoding import deduplication
 from tenure.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure.engine.native import NativeEngine
-    from tenure.engine.protocol import ProposalResult
 
 __all__ = ["Session"]
 
@@ -37,13 +35,9 @@ class Session:
         self._open: dict[int, None] = {}  # in order
         self._given_up: deque[tuple[float, int]] = deque()
 
-    def propose(self, engine: NativeEngine, request: bytes, timeout: float | None) -> ProposalResult:
-        """Have the leader carry it out once, however often it is sent."""
-        with self._numbered(request) as numbered:
-            return engine.propose(numbered, timeout=timeout, repeatable=True)
-
     @contextmanager
-    def _numbered(self, request: bytes) -> Iterator[bytes]:
+    def numbered(self, request: bytes) -> Iterator[bytes]:
+        """Give a request its number. Within the block it may be sent any number of times, and counts once."""
         with self._lock:
             self._last = number = self._last + 1
             self._open[number] = None

@@ -1,70 +1,22 @@
-"""`Snapshot`: the keys and values of one instant, and how a coordinator comes to the newest one.
-
-A committed state is taken after a fence, so it shows everything that was acknowledged before. What has ended by this
-machine's clock alone is settled first: the leader looks, and then the state says it for everybody.
-"""
+"""`Snapshot`: the keys and values of one instant."""
 
 from __future__ import annotations
 
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Self
 
-from tenure._store import transaction
-from tenure.coordinator.commands import deadline_of, key_bytes, left_of
-from tenure.errors import Closed, OutcomeUnknown, Timeout
+from tenure.coordinator.commands import key_bytes
+from tenure.errors import Closed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure._store.held_state import Snapshot as State
-    from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Dispatcher
     from tenure.coordinator.commands import Key
     from tenure.coordinator.instant import Instant
-    from tenure.engine.aio import AsyncEngine
 
-__all__ = ["Snapshot", "newest", "newest_for_asyncio", "span"]
+__all__ = ["Snapshot", "span"]
 
-NEVER_SETTLED = "whether something has ended was not settled in time"
 LAST_BYTE = b"\xff"
-
-
-def settling(database: int) -> bytes:
-    """A transaction that does nothing but let what has ended go: the leader does so before it judges a range."""
-    return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
-
-
-def newest(coordinator: Dispatcher, machine: KeyValueMachine, timeout: float | None, database: int = 0) -> State:
-    """The newest state."""
-    deadline = deadline_of(timeout)
-    if coordinator.try_lease_read() is None:
-        coordinator.linearizable_read(timeout=timeout)
-    state = machine.hold()
-    if state.is_settled(database):
-        return state
-    try:
-        coordinator.dispatch(settling(database), timeout=left_of(deadline))
-    except OutcomeUnknown as unknown:  # of a request that changes nothing by itself
-        raise Timeout(NEVER_SETTLED) from unknown
-    return machine.hold()
-
-
-async def newest_for_asyncio(
-    coordinator: Dispatcher, engine: AsyncEngine, machine: KeyValueMachine, timeout_s: float | None, database: int = 0
-) -> State:
-    """The same; suspends only where the lease does not cover it."""
-    deadline = deadline_of(timeout_s)
-    if coordinator.try_lease_read() is None:
-        coordinator.check()
-        await engine.linearizable_read(timeout=timeout_s)
-    state = machine.hold()
-    if state.is_settled(database):
-        return state
-    try:
-        await engine.propose(settling(database), timeout=left_of(deadline), **coordinator.how)
-    except OutcomeUnknown as unknown:
-        raise Timeout(NEVER_SETTLED) from unknown
-    return machine.hold()
 
 
 def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes | None]:

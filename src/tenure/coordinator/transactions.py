@@ -15,12 +15,11 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakKeyDictionary
 
-from tenure._store import transaction
-from tenure.coordinator.backend import awaited
 from tenure.coordinator.commands import deadline_of, key_bytes, left_of, ttl_ms, value_bytes
+from tenure.coordinator.encoding import transaction
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.instant import Draft, Instant
-from tenure.coordinator.snapshots import Snapshot, newest, newest_for_asyncio
+from tenure.coordinator.snapshots import Snapshot
 from tenure.errors import Conflict, StoreFull, Timeout
 
 if TYPE_CHECKING:
@@ -28,8 +27,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Dispatcher
+    from tenure.coordinator.backend import Backend
     from tenure.coordinator.commands import Key
+    from tenure.coordinator.dispatcher import Dispatcher
     from tenure.engine.protocol import ProposalResult
 
 __all__ = ["Transaction", "Transactions"]
@@ -51,14 +51,21 @@ class Transaction(Snapshot):
     """
 
     _instant: Draft | None
+    made: int
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine, timeout: float | None) -> None:
+        from tenure.coordinator.member_backend import MemberBackend  # needs the compiled core
+
+        self._bind(MemberBackend(coordinator, machine), timeout)
+
+    def _bind(self, backend: Backend, timeout: float | None) -> Self:
+        """Initialise it over any backend; the public constructor takes a member's."""
         super().__init__(None)
-        self._coordinator = coordinator
-        self._machine = machine
+        self._backend = backend
         self._timeout = timeout
         self._deadline: float | None = None
         self.made = 0
+        return self
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
         """Give `key` a value, for a life of `ex` seconds or `px` milliseconds, else for ever."""
@@ -91,25 +98,23 @@ class Transaction(Snapshot):
 
     def __enter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(newest(self._coordinator, self._machine, self._timeout))
+        self._instant = Draft(self._backend.hold(self._timeout))
         return self
 
     def __exit__(self, kind: object, *exc_info: Any) -> None:
         draft = self._end(kind)
         if draft is not None:
-            self.made = judged(draft, self._coordinator.dispatch_once(draft.request(), timeout=left_of(self._deadline)))
+            self.made = judged(draft, self._backend.dispatch_once(draft.request(), timeout=left_of(self._deadline)))
 
     async def __aenter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(
-            await newest_for_asyncio(self._coordinator, awaited(self._coordinator.engine), self._machine, self._timeout)
-        )
+        self._instant = Draft(await self._backend.hold_for_asyncio(self._timeout))
         return self
 
     async def __aexit__(self, kind: object, *exc_info: Any) -> None:
         draft = self._end(kind)
         if draft is not None:
-            result = await self._coordinator.dispatch_once_for_asyncio(draft.request(), left_of(self._deadline))
+            result = await self._backend.dispatch_once_for_asyncio(draft.request(), left_of(self._deadline))
             self.made = judged(draft, result)
 
 
@@ -132,15 +137,14 @@ def judged(draft: Draft, result: ProposalResult) -> int:
 class Transactions:
     """Makes the transactions of a coordinator, and repeats those that lose. Any thread, any event loop."""
 
-    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        self._coordinator = coordinator
-        self._machine = machine
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
         self._turns = PerProcess(lambda: tuple(threading.Lock() for _ in range(TURNS)))
         self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
 
     def begin(self, timeout: float | None) -> Transaction:
         """One transaction, for `with` or `async with`."""
-        return Transaction(self._coordinator, self._machine, timeout)
+        return Transaction.__new__(Transaction)._bind(self._backend, timeout)
 
     def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
         """Carry `function` out as a transaction, as often as it takes."""
@@ -176,39 +180,31 @@ class Transactions:
 
     async def write(self, function: Callable[[Draft], T], database: int) -> T:
         """The same for an adapter, which speaks of keys and values as the store has them."""
-        engine = awaited(self._coordinator.engine)
 
         async def attempt(left_s: float | None) -> T:
-            draft = Draft(
-                await newest_for_asyncio(self._coordinator, engine, self._machine, left_s, database), database
-            )
+            draft = Draft(await self._backend.hold_for_asyncio(left_s, database), database)
             answer = function(draft)
             if draft.writes:
-                judged(draft, await self._coordinator.dispatch_once_for_asyncio(draft.request(), left_s))
+                judged(draft, await self._backend.dispatch_once_for_asyncio(draft.request(), left_s))
             return answer
 
         return await self._repeat(attempt, None)
 
     def date_ms(self) -> int:
         """The group's date: Unix time in milliseconds."""
-        return self._machine.date_ms()
+        return self._backend.date_ms()
 
     def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
         """The newest state, or without a fence the one that this member has now; None: it must be waited for."""
-        if not fenced:
-            self._coordinator.check()
-        elif self._coordinator.try_lease_read() is None:
-            return None
-        state = self._machine.hold()
-        return Instant(state, database) if not fenced or state.is_settled(database) else None
+        state = self._backend.hold_now(database, fenced=fenced)
+        return None if state is None else Instant(state, database)
 
     async def instant(self, database: int, *, fenced: bool) -> Instant:
         """The same, waited for."""
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now
-        engine = awaited(self._coordinator.engine)
-        return Instant(await newest_for_asyncio(self._coordinator, engine, self._machine, None, database), database)
+        return Instant(await self._backend.hold_for_asyncio(None, database), database)
 
     async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
         deadline = deadline_of(timeout_s)

@@ -1,32 +1,14 @@
-"""Watching: every change of a key once, in order, from a place on that the watcher names.
+"""What a watcher reports: every change of a key, once and in order.
 
-Members tell changes from what they have applied, each to its own watchers, without asking anybody. A place means the
-same on all of them, so a watcher goes on at another one, or after a restart, where it was. One thread for each store
-wakes the blocked watchers; it runs while there are any.
+A place in the sequence of changes means the same on all members. So a watcher can continue on another member, or after
+a restart.
 """
 
 from __future__ import annotations
 
-import asyncio
-import threading
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from tenure._store.watching import Forgotten, Watcher, await_change
-from tenure.coordinator.snapshots import span
-from tenure.engine.protocol import State
-from tenure.errors import Closed, Compacted
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Dispatcher
-    from tenure.coordinator.commands import Key
-
-__all__ = ["Alarm", "Change", "Place", "watcher"]
-
-LOOK_S = 0.2  # for a member that has ended
-PAGE = 1000
+__all__ = ["Change", "Place"]
 
 Place: TypeAlias = "int | tuple[int, int]"
 
@@ -50,93 +32,3 @@ class Change(NamedTuple):
     def place(self) -> tuple[int, int]:
         """Where to go on behind this change: `watch(after=change.place)`."""
         return self.version, self.number
-
-
-def watcher(machine: KeyValueMachine, prefix: Key, after: Place) -> Watcher:
-    """What follows the keys that begin with `prefix` behind a place."""
-    first, end = span(prefix, None, None)
-    place = (after,) if isinstance(after, int) else after
-    return Watcher(machine, *place, first=first, end=end)
-
-
-class Alarm:
-    """Wakes callers that wait for a store to change. Any thread."""
-
-    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        self._coordinator = coordinator
-        self._machine = machine
-        self._lock = threading.Lock()
-        self._waiting: set[Callable[[], object]] = set()
-        self._thread: threading.Thread | None = None
-
-    def changes(self, watcher: Watcher) -> Iterator[Change]:
-        """What `watcher` sees, for ever."""
-        bell = threading.Event()
-        self._add(bell.set)
-        try:
-            while True:
-                bell.clear()
-                found = self._take(watcher)
-                yield from found
-                if not found:
-                    bell.wait()
-        finally:
-            self._remove(bell.set)
-
-    async def changes_for_asyncio(self, watcher: Watcher) -> AsyncIterator[Change]:
-        """The same."""
-        loop, bell = asyncio.get_running_loop(), asyncio.Event()
-
-        def ring() -> None:
-            loop.call_soon_threadsafe(bell.set)
-
-        self._add(ring)
-        try:
-            while True:
-                bell.clear()
-                found = self._take(watcher)
-                for one in found:
-                    yield one
-                if found:
-                    await asyncio.sleep(0)
-                else:
-                    await bell.wait()
-        finally:
-            self._remove(ring)
-
-    def _take(self, watcher: Watcher) -> list[Change]:
-        self._coordinator.check()
-        if self._coordinator.engine.state in {State.CLOSED, State.FAILED}:
-            raise Closed("the member has ended: go on at another one, behind the last change that you have seen")
-        try:
-            return [Change(key, value, version, number) for version, number, key, value in watcher.take(PAGE)]
-        except Forgotten:
-            raise Compacted("what has changed since is not known here any more: read anew") from None
-
-    def _add(self, ring: Callable[[], object]) -> None:
-        with self._lock:
-            self._waiting.add(ring)
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name="tenure-watch", daemon=True)
-                self._thread.start()
-
-    def _remove(self, ring: Callable[[], object]) -> None:
-        with self._lock:
-            self._waiting.discard(ring)
-
-    def _run(self) -> None:
-        version = 0
-        while True:
-            changed = await_change(self._machine, version, LOOK_S)
-            version = self._machine.version
-            ended = self._coordinator.engine.state in {State.CLOSED, State.FAILED}
-            with self._lock:
-                if not self._waiting:
-                    self._thread = None
-                    return
-                waiting = list(self._waiting) if changed or ended else []
-            for ring in waiting:
-                try:
-                    ring()
-                except RuntimeError:  # its event loop is closed
-                    self._remove(ring)

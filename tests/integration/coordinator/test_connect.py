@@ -147,7 +147,7 @@ def test_connected_for_asyncio(kv):
         async with aio.lock("nightly") as lock:
             assert lock.token
         with pytest.raises(InvalidArgument, match="member"):
-            aio.watch()
+            await anext(aio.watch())
 
     asyncio.run(use())
 

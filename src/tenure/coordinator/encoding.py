@@ -1,0 +1,29 @@
+"""The encodings of requests and answers: compiled where the compiled core is installed, else those of `portable`.
+
+Code that `tenure.connect` runs imports compiled modules only through this one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure.engine.installation import has_compiled_core
+
+if TYPE_CHECKING or has_compiled_core():
+    from tenure._redis.codec import ReplyError, decode, encode
+    from tenure._store import deduplication, locks, transaction
+    from tenure._store.lease_reads import LeaseReads
+    from tenure._store.reading import UNDECIDED
+else:
+    from tenure.coordinator.portable import (
+        UNDECIDED,
+        LeaseReads,
+        ReplyError,
+        decode,
+        deduplication,
+        encode,
+        locks,
+        transaction,
+    )
+
+__all__ = ["UNDECIDED", "LeaseReads", "ReplyError", "decode", "deduplication", "encode", "locks", "transaction"]

@@ -1,0 +1,195 @@
+"""`MemberBackend`: the store of a member in this process.
+
+A read takes a fence (the lease, or else a quorum) and then reads the member's memory. If a key has expired only by this
+machine's clock, the leader settles it first, so that no other member can show the key afterwards.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._store.reading import UNDECIDED
+from tenure._store.watching import Watcher
+from tenure.coordinator import commands
+from tenure.coordinator.alarm import Alarm
+from tenure.coordinator.backend import Backend
+from tenure.coordinator.commands import deadline_of, left_of
+from tenure.coordinator.dispatcher import awaited
+from tenure.errors import OutcomeUnknown, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from tenure._store.machine import KeyValueMachine
+    from tenure.coordinator.backend import HeldState
+    from tenure.coordinator.dispatcher import Dispatcher
+    from tenure.coordinator.watching import Change, Place
+    from tenure.engine.protocol import ProposalResult
+
+__all__ = ["MemberBackend"]
+
+NEVER_SETTLED = "the leader did not decide in time whether a key has expired"
+
+
+class MemberBackend(Backend):
+    """A coordinator, and the machine that its engine applies commands to."""
+
+    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        self._coordinator = coordinator
+        self._machine = machine
+        self._alarm = Alarm(coordinator, machine)
+        self.lease_source = (coordinator.fence, machine)
+
+    def check(self) -> None:
+        """See `Backend`."""
+        self._coordinator.check()
+
+    def count(self) -> int:
+        """See `Backend`."""
+        return self._machine.count()
+
+    def state_hash(self) -> int:
+        """See `Backend`."""
+        return self._machine.state_hash
+
+    def date_ms(self) -> int:
+        """See `Backend`."""
+        return self._machine.date_ms()
+
+    def hold_now(self, database: int, *, fenced: bool) -> HeldState | None:
+        """See `Backend`."""
+        if not fenced:
+            self._coordinator.check()
+        elif self._coordinator.try_lease_read() is None:
+            return None
+        state = self._machine.hold()
+        return state if not fenced or state.is_settled(database) else None
+
+    def _watcher(self, first: bytes, end: bytes | None, after: Place) -> Watcher:
+        place = (after,) if isinstance(after, int) else after
+        return Watcher(self._machine, *place, first=first, end=end)
+
+    # ---------------------------------------------------------------------------------------------------------- threads
+
+    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
+        """See `Backend`."""
+        return self._coordinator.dispatch_once(request, timeout=timeout)
+
+    def get(self, key: bytes, timeout_s: float | None) -> bytes | None:
+        """See `Backend`."""
+        deadline = self._fence(timeout_s)
+        found = self._machine.get(key, False)
+        if found is not UNDECIDED:
+            return found
+        self._settle(commands.settle((key,)), deadline)
+        return self._machine.get(key, True)
+
+    def get_many(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
+        """See `Backend`."""
+        deadline = self._fence(timeout_s)
+        found = self._machine.get_many(keys, False)
+        if found is not UNDECIDED:
+            return found
+        self._settle(commands.settle(keys), deadline)
+        return self._machine.get_many(keys, True)
+
+    def ttl_ms(self, key: bytes, timeout_s: float | None) -> int | None:
+        """See `Backend`."""
+        deadline = self._fence(timeout_s)
+        found = self._machine.life(key, False)
+        if found is not UNDECIDED:
+            return found
+        self._settle(commands.settle((key,)), deadline)
+        return self._machine.life(key, True)
+
+    def hold(self, timeout_s: float | None, database: int = 0) -> HeldState:
+        """See `Backend`."""
+        deadline = self._fence(timeout_s)
+        state = self._machine.hold()
+        if state.is_settled(database):
+            return state
+        self._settle(commands.settle_all(database), deadline)
+        return self._machine.hold()
+
+    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+        """See `Backend`."""
+        return self._alarm.changes(self._watcher(first, end, after))
+
+    def _fence(self, timeout_s: float | None) -> float | None:
+        """Begin a read. Returns its deadline."""
+        deadline = deadline_of(timeout_s)
+        if self._coordinator.try_lease_read() is None:
+            self._coordinator.linearizable_read(timeout=timeout_s)
+        return deadline
+
+    def _settle(self, request: bytes, deadline: float | None) -> None:
+        try:
+            self._coordinator.dispatch(request, timeout=left_of(deadline))
+        except OutcomeUnknown as unknown:  # the caller only reads
+            raise Timeout(NEVER_SETTLED) from unknown
+
+    # ---------------------------------------------------------------------------------------------------------- asyncio
+
+    def check_asyncio(self) -> None:
+        """See `Backend`."""
+        awaited(self._coordinator.engine)
+
+    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
+        """See `Backend`."""
+        return await self._coordinator.dispatch_once_for_asyncio(request, timeout_s)
+
+    async def get_for_asyncio(self, key: bytes, timeout_s: float | None) -> bytes | None:
+        """See `Backend`."""
+        deadline = await self._fence_for_asyncio(timeout_s)
+        found = self._machine.get(key, False)
+        if found is not UNDECIDED:
+            return found
+        await self._settle_for_asyncio(commands.settle((key,)), deadline)
+        return self._machine.get(key, True)
+
+    async def get_many_for_asyncio(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
+        """See `Backend`."""
+        deadline = await self._fence_for_asyncio(timeout_s)
+        found = self._machine.get_many(keys, False)
+        if found is not UNDECIDED:
+            return found
+        await self._settle_for_asyncio(commands.settle(keys), deadline)
+        return self._machine.get_many(keys, True)
+
+    async def ttl_ms_for_asyncio(self, key: bytes, timeout_s: float | None) -> int | None:
+        """See `Backend`."""
+        deadline = await self._fence_for_asyncio(timeout_s)
+        found = self._machine.life(key, False)
+        if found is not UNDECIDED:
+            return found
+        await self._settle_for_asyncio(commands.settle((key,)), deadline)
+        return self._machine.life(key, True)
+
+    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
+        """See `Backend`."""
+        deadline = await self._fence_for_asyncio(timeout_s)
+        state = self._machine.hold()
+        if state.is_settled(database):
+            return state
+        await self._settle_for_asyncio(commands.settle_all(database), deadline)
+        return self._machine.hold()
+
+    async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
+        """See `Backend`."""
+        place = (await self.hold_for_asyncio(None)).version if after is None else after
+        async for change in self._alarm.changes_for_asyncio(self._watcher(first, end, place)):
+            yield change
+
+    async def _fence_for_asyncio(self, timeout_s: float | None) -> float | None:
+        deadline = deadline_of(timeout_s)
+        if self._coordinator.try_lease_read() is None:
+            self._coordinator.check()
+            await awaited(self._coordinator.engine).linearizable_read(timeout=timeout_s)
+        return deadline
+
+    async def _settle_for_asyncio(self, request: bytes, deadline: float | None) -> None:
+        self._coordinator.check()
+        try:
+            await awaited(self._coordinator.engine).propose(request, timeout=left_of(deadline), **self._coordinator.how)
+        except OutcomeUnknown as unknown:  # the caller only reads
+            raise Timeout(NEVER_SETTLED) from unknown

@@ -1,0 +1,147 @@
+"""What a client needs of the compiled core, in plain Python, for installations without it.
+
+Each name stands in for the compiled one that `encoding` lists, and tests compare the two. The formats are described in
+`_store/codec.pxd`, `locks.pxd`, `deduplication.pxd`, `transaction.pxd` and `request.pxd`.
+"""
+
+from __future__ import annotations
+
+import io
+import zlib
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+__all__ = ["UNDECIDED", "LeaseReads", "ReplyError", "decode", "deduplication", "encode", "locks", "transaction"]
+
+REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
+CLIENT_NUMBER = 1 << 61
+DIGEST_BITS = 24
+UNDECIDED = object()
+
+
+class ReplyError(Exception):
+    """An error reply; `str(error)` is its text."""
+
+
+class LeaseReads:
+    """The base of `KeyValue`. Without a member there is no lease, so every read goes to the backend."""
+
+    _get_generally: Callable[..., bytes | None]
+
+    def __init__(self, *lease_source: object) -> None:
+        pass
+
+    def get(self, key: bytes | str, *, timeout: float | None = None) -> bytes | None:
+        """Return the value of `key`, or None."""
+        return self._get_generally(key, timeout)
+
+    def _get_now(self, *arguments: object) -> object:
+        return UNDECIDED
+
+    _get_many_now = _left_ms_now = _get_now
+
+
+def pack(*fields: int | bytes) -> bytes:
+    """Encode numbers as varints, and byte strings as their size followed by their bytes."""
+    out = bytearray()
+    for field in fields:
+        number = len(field) if isinstance(field, bytes) else field
+        while number >= 0x80:
+            out.append(number & 0x7F | 0x80)
+            number >>= 7
+        out.append(number)
+        if isinstance(field, bytes):
+            out += field
+    return bytes(out)
+
+
+def unpack(answer: bytes, count: int) -> tuple[int, ...]:
+    """Decode exactly `count` varints."""
+    numbers = []
+    number = shift = 0
+    for byte in answer:
+        number |= (byte & 0x7F) << shift
+        shift += 7
+        if byte < 0x80:
+            numbers.append(number)
+            number = shift = 0
+    if shift or len(numbers) != count:
+        raise ValueError("the member's answer is malformed")
+    return tuple(numbers)
+
+
+def encode(arguments: Iterable[bytes], database: int = 0, protocol: int = 3) -> bytes:
+    """Encode a Redis command as a request."""
+    words = list(arguments)
+    return pack(REDIS, protocol, database, len(words), *words)
+
+
+def decode(reply: bytes) -> Any:
+    """Decode the reply to a command of `KeyValue`."""
+    found = next_reply(io.BytesIO(reply))
+    if isinstance(found, ReplyError):
+        raise found
+    return found
+
+
+def next_reply(stream: io.BytesIO) -> Any:
+    kind, line = stream.read(1), stream.readline()[:-2]
+    match kind:
+        case b"+":
+            return line
+        case b"-":
+            return ReplyError(line.decode("utf-8", "replace"))
+        case b":":
+            return int(line)
+        case b"_":
+            return None
+        case b"$":
+            return stream.read(int(line) + 2)[:-2]
+        case b"*":
+            return [next_reply(stream) for _ in range(int(line))]
+    raise ValueError("the member's reply is malformed")
+
+
+def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, patience_ms: int = 0) -> bytes:
+    return pack(LOCK, kind, name, holder, ttl_ms, patience_ms)
+
+
+def encode_numbered(session: int, number: int, below: int, request: bytes) -> bytes:
+    digest = zlib.crc32(request) % (1 << DIGEST_BITS)  # members only compare digests, so any function will do
+    numbers = pack(CLIENT_NUMBER | number << DIGEST_BITS | digest, CLIENT_NUMBER | below << DIGEST_BITS)
+    return pack(ONCE) + session.to_bytes(8, "little") + numbers + request
+
+
+def encode_transaction(
+    database: int,
+    version: int,
+    keys: Mapping[bytes, bool],
+    ranges: Sequence[tuple[bytes, bytes | None, int]],
+    writes: Mapping[bytes, tuple[bytes, int] | None],
+) -> bytes:
+    fields: list[int | bytes] = [TRANSACTION, database, version, len(keys)]
+    for key, existed in keys.items():
+        fields += (key, existed)
+    fields.append(len(ranges))
+    for first, end, count in ranges:
+        fields += (first, 0, count) if end is None else (first, 1, end, count)
+    fields.append(len(writes))
+    for key, written in writes.items():
+        fields += (key, 0) if written is None else (key, 1, *written)
+    return pack(*fields)
+
+
+locks = SimpleNamespace(
+    TAKE=1,
+    KEEP=2,
+    GIVE_BACK=3,
+    FOR_EVER_MS=1 << 52,
+    encode=encode_lock,
+    decode=lambda answer: unpack(answer, 1)[0],
+    kind_of=lambda request: request[1] if len(request) > 1 and request[0] == LOCK else 0,
+)
+deduplication = SimpleNamespace(encode_for_client=encode_numbered)
+transaction = SimpleNamespace(DONE=0, CHANGED=1, FULL=2, encode=encode_transaction, decode=lambda said: unpack(said, 2))

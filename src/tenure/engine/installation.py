@@ -1,0 +1,21 @@
+"""Whether this installation can run a member. The wheel for other systems than Linux has only the client."""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+
+__all__ = ["NO_CORE", "has_compiled_core"]
+
+NO_CORE = (
+    "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "
+    "container or in WSL; if pip finds no compiled wheel there, use `pip install --no-binary tenure tenure`. From this "
+    'machine, use `tenure.connect("host:port")` with the Redis address of a member'
+)
+
+
+def has_compiled_core() -> bool:
+    """Whether the compiled modules are installed. None of them is loaded."""
+    try:
+        return find_spec("tenure._store.machine") is not None
+    except ModuleNotFoundError:
+        return False
