@@ -5,7 +5,7 @@
     with tenure.open("data") as store:
         store["greeting"] = b"hello"
 
-Importing this package pulls in nothing but the standard library; the compiled core is loaded with the first use of it.
+Importing this package loads only the standard library. The compiled core is loaded on first use.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -23,7 +23,7 @@ __all__ = ["Config", "Store", "TenureError", "__version__", "connect", "errors",
 
 
 def __getattr__(name: str) -> Any:
-    """What needs more than the standard library, when it is asked for."""
+    """Import the public names lazily, on first use."""
     if name == "Config":
         from tenure.config import Config
 

@@ -1,8 +1,8 @@
-"""`Config`: everything about a member that may be chosen, checked once, before anything is opened.
+"""`Config`: the settings of a member, validated once before anything is opened.
 
-Durations are seconds as people write them, sizes are bytes; both say so in their names. A `Config` is immutable, so
-it may be shared between members and threads. Whether a combination is safe is judged here and nowhere else: what
-`options` hands to the compiled host is taken as it stands.
+Durations are in seconds and sizes in bytes, as their names say. A `Config` is immutable, so members and threads may
+share it. Only this module checks whether a combination of settings is safe: the compiled host trusts what `options`
+gives it.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_address"]
 
 NS = 1_000_000_000
-MAX_PROMISE_NS = 10 * NS  # nobody promises for longer, whatever it is asked for
+MAX_PROMISE_NS = 10 * NS  # the longest promise that a member makes, whatever its leader asks for
 MAX_RATE_DENOMINATOR = 1000
-# What the compiled host can count; further than anybody needs.
+# Upper bounds that keep the compiled host's integers from overflowing.
 MAX_SECONDS = 1e9
 MAX_TICKS = 1 << 29
 MAX_BUSY_POLL_S = 0.001
@@ -33,7 +33,7 @@ MAX_COUNT = (1 << 31) - 1
 MAX_FRAME_BYTES = (1 << 32) - 1  # the length on the wire has 32 bits
 STREAM_BYTES = 256 << 20
 USUAL_FRAME_BYTES = 40 << 20
-FORMER_FRAME_BYTES = 16 << 20  # usual in the first release
+FORMER_FRAME_BYTES = 16 << 20  # the default of the first release
 LIMITS = {
     "max_inflight_messages": MAX_COUNT,
     "max_pending_reads": MAX_COUNT,
@@ -55,15 +55,15 @@ def refuse(field: str, why: str) -> InvalidArgument:
 def check_listen_address(
     address: str, *, insecure: bool, lacking: Sequence[str] = ("protection from strangers",)
 ) -> None:
-    """Refuse to listen where strangers can reach what is not protected from them, unless told to.
+    """Refuse to listen on an unprotected address that other machines can reach, unless `insecure` is set.
 
     Args:
         address: a numeric IPv4 or IPv6 address.
-        insecure: the operator's explicit word.
-        lacking: what is needed for others than this machine, and is not there; by default there is nothing of it.
+        insecure: allow the address anyway.
+        lacking: the missing protections. By default, the listener is assumed to have none.
 
     Raises:
-        InvalidArgument: the address is no address, or something is lacking and it is not a loopback address.
+        InvalidArgument: the address is invalid, or a protection is missing and it is not a loopback address.
     """
     try:
         loopback = ipaddress.ip_address(address).is_loopback
@@ -244,7 +244,7 @@ class Config:
         if not 1_000_000 <= self.tick_ns <= NS:
             raise refuse("tick_s", "a tick lasts between 1 ms and 1 s")
         if self.busy_poll_s is not None and self.busy_poll_s > MAX_BUSY_POLL_S:
-            raise refuse("busy_poll_s", f"longer than {MAX_BUSY_POLL_S:g} s a member had better sleep")
+            raise refuse("busy_poll_s", f"must be at most {MAX_BUSY_POLL_S:g} s")
         self._whole_ticks("heartbeat_s", self.heartbeat_s)
         self._whole_ticks("election_timeout_s", self.election_timeout_s)
         if self.election_ticks <= self.heartbeat_ticks:
@@ -255,7 +255,7 @@ class Config:
         if asked >= self.election_ticks * self.tick_ns:
             raise refuse("promise_s", "must be shorter than election_timeout_s, or failover waits for it")
         if asked > MAX_PROMISE_NS:
-            raise refuse("promise_s", f"nobody promises for longer than {MAX_PROMISE_NS // NS} s")
+            raise refuse("promise_s", f"must be at most {MAX_PROMISE_NS // NS} s")
 
     def _whole_ticks(self, field: str, seconds: float) -> None:
         ticks = seconds / self.tick_s
@@ -265,7 +265,7 @@ class Config:
             raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks of {self.tick_s} s")
 
     def _fit_frames(self) -> None:
-        """Take smaller frames than usual where a queue has room for them alone, as it had when those were usual."""
+        """Shrink the default frame size to fit the queue, so that settings of the first release stay valid."""
         if self.max_frame_bytes == USUAL_FRAME_BYTES and self.max_queued_bytes >= FORMER_FRAME_BYTES:
             object.__setattr__(self, "max_frame_bytes", min(self.max_queued_bytes, USUAL_FRAME_BYTES))
 
@@ -283,14 +283,14 @@ class Config:
         for field in CREDENTIAL_FILES:
             name: object = getattr(self, field)
             if name is not None and (not isinstance(name, str) or not name):
-                raise refuse(field, f"{name!r} is no name of a file")
+                raise refuse(field, f"{name!r} is not a file name")
         if (self.certificate_file is None) != (self.key_file is None):
             lacking = "key_file" if self.key_file is None else "certificate_file"
-            raise refuse(lacking, "a certificate and its key are given together")
+            raise refuse(lacking, "a certificate and its key must be given together")
 
     @property
     def members_are_known(self) -> bool:
-        """Whether members prove who they are, by a secret or by certificates."""
+        """Whether members authenticate each other, by a secret or by certificates."""
         return self.secret_file is not None or (self.certificate_file is not None and self.authority_file is not None)
 
     @property
@@ -319,13 +319,13 @@ class Config:
 
     @property
     def lease_ns(self) -> int:
-        """What one answer of a quorum is worth in nanoseconds, before the granularity of the clock is taken off."""
+        """The lease that one quorum reply grants, in nanoseconds, before the clock's granularity is subtracted."""
         rate = self.clock_rate_bound
         return self.promise_ns * (rate.denominator - rate.numerator) // (rate.denominator + rate.numerator)
 
     @property
     def stream_bytes(self) -> int:
-        """What the records of DynamoDB's streams may take."""
+        """The memory limit for DynamoDB stream records."""
         if self.max_stream_bytes is not None:
             return self.max_stream_bytes
         return STREAM_BYTES if self.max_memory_bytes is None else min(STREAM_BYTES, self.max_memory_bytes // 4)
@@ -339,7 +339,7 @@ class Config:
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,
-            # a frame has a head, and so has the entry in it; a value in that has a key
+            # leave room for the frame header, the entry header and the key
             "max_unit_bytes": min(self.max_unit_bytes, self.max_frame_bytes - min(1 << 17, self.max_frame_bytes // 2)),
             "max_inflight_messages": self.max_inflight_messages,
             "max_inflight_bytes": self.max_inflight_bytes,

@@ -1,6 +1,6 @@
-"""State machines written in Python: what they offer, and how they are asked.
+"""The protocols that state machines written in Python implement, and the wrapper that calls them.
 
-Engines and the simulator ask them through `CheckedMachine` alone, so a machine meets the same rules in both.
+Engines and the simulator both call a machine through `CheckedMachine`, so the same rules apply in both.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Answer: TypeAlias = "bytes | Refused | None"
 
 @dataclass(slots=True)
 class Command:
-    """One committed command on its way into a state machine."""
+    """A committed command, as passed to `StateMachine.apply`."""
 
     index: int
     term: int
@@ -30,67 +30,67 @@ class Command:
 
 
 class StateMachine(Protocol):
-    """What every state machine has. `tenure` itself knows nothing of what the commands mean.
+    """The method that every state machine needs. tenure does not interpret the commands.
 
-    One thread asks the machine, for one thing at a time. It must be deterministic, for every member applies the same
-    commands: no clock, no random number, no network.
+    A single thread calls the machine, one call at a time. Every member applies the same commands, so the machine must
+    be deterministic: no clocks, random numbers or network access.
     """
 
     def apply(self, batch: Sequence[Command]) -> Sequence[Answer]:
         """Apply committed commands in order and return one answer for each, in a list or a tuple.
 
-        A batch has one command, unless the machine has an attribute `max_batch`, which allows more. A machine
-        without snapshots is better off without it: nobody can tell which command of a batch raised, so the member stops
-        at each start.
+        A batch has one command, unless the machine allows more with a `max_batch` attribute. Avoid `max_batch` on a
+        machine without snapshots. If a batch raises, tenure cannot tell which command was at fault, so the member stops
+        at every start.
 
-        A command that the machine does not want, it refuses: it raises `tenure.errors.Refused`, or answers with one,
-        and has changed nothing. The caller that sent the command gets that error; nobody else notices.
+        To reject a command, change nothing and raise or return `tenure.errors.Refused`. Only the caller that sent the
+        command sees the error.
 
-        Any other exception is a defect, and the state may be half changed. No member applies that command: a machine
-        that takes snapshots goes back to its last one and applies again what came after; one that does not stops its
-        member, which can be started again.
+        Any other exception is a bug that may leave the state half changed, so all members skip that command. A machine
+        with snapshots is restored from its last snapshot and replays the later commands. A machine without snapshots
+        stops its member, which can be restarted.
         """
         ...
 
 
 class SnapshotMachine(StateMachine, Protocol):
-    """A state machine whose log need not be kept for ever: members restart and catch up from its snapshots."""
+    """A state machine with snapshots. Members restart and catch up from them, so the log can be compacted."""
 
     def snapshot(self) -> Iterable[bytes]:
-        """The whole state, as pieces of bytes of any number and size; taken between two batches."""
+        """Return the whole state as any number of `bytes` pieces of any size. Called between two batches."""
         ...
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        """Become what a snapshot says, whatever the machine holds now: the same pieces, read as they are asked for.
+        """Replace the current state with a snapshot. `pieces` lazily yields the pieces that `snapshot` returned.
 
-        What was a single piece, or bytes, may also be taken for these bytes.
+        If the snapshot was a single piece or plain bytes, `pieces` can also be used as those bytes.
         """
         ...
 
 
 class HashedMachine(StateMachine, Protocol):
-    """A state machine whose states the members compare: one whose state is not the leader's stops and says so."""
+    """A state machine whose state is compared between members. A member that differs from the leader stops."""
 
     def state_hash(self) -> bytes:
-        """At least 8 bytes that are the same for the same state in every process, such as a digest of `hashlib`.
+        """Return at least 8 bytes that are equal for equal states in every process, such as a `hashlib` digest.
 
-        CheckedMachine for every few thousand entries, and when nothing happens.
+        Called every few thousand entries, and when the member is idle.
         """
         ...
 
 
 class CheckedMachine:
-    """One machine, its answers checked: what it raises, this raises; what it should not have answered is a TypeError.
+    """Wraps a state machine and checks its results. Exceptions propagate; an invalid result raises TypeError.
 
     Attributes:
-        dumps: it takes snapshots.
-        lacks: what it has not, of `snapshot` and `restore`, when it has the other: that is no business of the engine's.
-        hashes: it says what state it holds.
-        max_batch: how many commands it is given at once, at most.
+        dumps: whether the machine takes snapshots.
+        lacks: "snapshot" or "restore" if the machine has only the other one, which the engine then ignores.
+        hashes: whether the machine has `state_hash`.
+        max_batch: the most commands that one call of `apply` receives.
     """
 
     def __init__(self, machine: Any) -> None:
-        """Looks at what the machine has; `InvalidArgument` says what is missing."""
+        """Inspect the machine's methods. Raises `InvalidArgument` if it cannot be used."""
         if not callable(getattr(machine, "apply", None)):
             raise refuse("has no method apply")
         has = {name: callable(getattr(machine, name, None)) for name in ("snapshot", "restore", "state_hash")}
@@ -100,15 +100,15 @@ class CheckedMachine:
         self.hashes = has["state_hash"]
         self.max_batch: int = getattr(machine, "max_batch", 1)
         if isinstance(self.max_batch, bool) or not isinstance(self.max_batch, int) or self.max_batch < 1:
-            raise refuse(f"max_batch is {self.max_batch!r}, and should be a number from 1 on")
+            raise refuse(f"max_batch is {self.max_batch!r}, but must be a whole number of at least 1")
 
     @property
     def name(self) -> str:
-        """What to call it in a message."""
+        """The machine's class name, for messages."""
         return type(self.machine).__name__
 
     def apply(self, batch: list[Command]) -> Sequence[Answer]:
-        """One answer a command. A refusal is raised only out of a batch of several, where it says not whose it is."""
+        """Return one answer per command. `Refused` propagates only from a batch of several, where it is ambiguous."""
         try:
             answers = self.machine.apply(batch)
         except Refused as refusal:
@@ -116,49 +116,49 @@ class CheckedMachine:
                 raise
             return (refusal,)
         if not isinstance(answers, list | tuple):
-            raise TypeError(f"apply returned {type(answers).__name__} where a list or a tuple was wanted")
+            raise TypeError(f"apply returned {type(answers).__name__} instead of a list or a tuple")
         if len(answers) != len(batch):
             raise TypeError(f"apply returned {len(answers)} answers to {len(batch)} commands")
         for answer in answers:
             if answer is not None and not isinstance(answer, bytes | Refused):
-                raise TypeError(f"apply returned {type(answer).__name__} where bytes or None were wanted")
+                raise TypeError(f"apply returned {type(answer).__name__} instead of bytes or None")
         return answers
 
     def snapshot(self) -> list[bytes]:
-        """The pieces of a snapshot; bytes alone are one."""
+        """Take a snapshot and return its pieces. Plain bytes count as one piece."""
         pieces = self.machine.snapshot()
         if isinstance(pieces, bytes):
             return [pieces]
         if isinstance(pieces, str | bytearray | memoryview):
-            raise TypeError(f"snapshot returned {type(pieces).__name__} where pieces of bytes were wanted")
+            raise TypeError(f"snapshot returned {type(pieces).__name__} instead of pieces of bytes")
         taken = list(pieces)
         for piece in taken:
             if not isinstance(piece, bytes):
-                raise TypeError(f"snapshot returned a piece of type {type(piece).__name__} where bytes were wanted")
+                raise TypeError(f"snapshot returned a piece of type {type(piece).__name__} instead of bytes")
         return taken
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        """Make the machine what the pieces say."""
+        """Restore the machine from the pieces of a snapshot."""
         rest = iter(pieces)
         begin = list(itertools.islice(rest, 2))
         self.machine.restore(itertools.chain(begin, rest) if len(begin) > 1 else SinglePiece(begin))
 
     def state_hash(self) -> bytes:
-        """What the machine says of its state."""
+        """Return the machine's hash of its state."""
         said = self.machine.state_hash()
         if not isinstance(said, bytes) or len(said) < 8:
             raise TypeError(
-                f"state_hash returned {said!r} where a digest of at least 8 bytes was wanted; what Python's own hash"
-                " returns differs from process to process"
+                f"state_hash returned {said!r} instead of a digest of at least 8 bytes; do not use Python's hash(), "
+                "which differs from process to process"
             )
         return said
 
 
 class SinglePiece(bytes):
-    """A snapshot of one piece, or none: an iterator over it, and its bytes.
+    """A snapshot of at most one piece that works both as bytes and as an iterator of pieces.
 
     Machines that were written for the simulator of the first release return bytes from `snapshot` and expect them in
-    `restore`; later ones expect pieces. Nothing tells which of the two a machine is.
+    `restore`; later ones expect pieces. The two kinds cannot be told apart.
     """
 
     _pieces: Iterator[bytes]
@@ -181,11 +181,11 @@ def refuse(why: str) -> InvalidArgument:
 
 
 def refusal_to_bytes(refusal: Refused) -> bytes:
-    """What a refusal says, on its way to the caller that sent the command."""
+    """Encode a refusal for the caller that sent the command."""
     return json.dumps([str(refusal), refusal.details], default=str).encode()
 
 
 def refusal_from_bytes(data: bytes | None) -> Refused:
-    """The refusal that `refusal_to_bytes` wrote."""
+    """Decode the result of `refusal_to_bytes`."""
     message, details = json.loads(data) if data else ("", {})
     return Refused(message, **details)

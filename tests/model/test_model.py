@@ -239,7 +239,7 @@ def test_the_document_shows_a_way_as_it_is_told() -> None:
 
 
 def test_the_document_lists_what_is_not_expressed() -> None:
-    assert {hazard: why for hazard, (why,) in rows("Not expressed").items()} == NOT_EXPRESSED
+    assert {hazard: why for hazard, (why,) in rows("Hazards outside the model").items()} == NOT_EXPRESSED
 
 
 def test_invariants_of_the_document() -> None:

@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""Compiled primitives: clocks, the lease word, the fence, queues and wakeups."""

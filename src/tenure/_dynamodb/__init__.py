@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled fast path for DynamoDB's GetItem, and its signature check."""

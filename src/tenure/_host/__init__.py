@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled host: the threads that run members and connect them to disks, peers and callers."""

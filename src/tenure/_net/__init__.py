@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled network layer between members: frames, handshakes, connections and TLS."""

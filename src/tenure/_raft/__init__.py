@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled Raft core: consensus and lease rules, without threads, clocks or I/O."""

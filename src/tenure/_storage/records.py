@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class HardState(NamedTuple):
-    """What a member may not forget."""
+    """The state that a member must keep across restarts."""
 
     term: int = 0
     vote: int = 0
@@ -28,7 +28,7 @@ class Entry(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """Where a group's log starts, and who its members were there."""
+    """The index at which a group's log starts, and the membership there."""
 
     index: int  # type: ignore[assignment]  # hides tuple.index, which nobody asks an entry for
     term: int
@@ -79,4 +79,4 @@ class Segment(NamedTuple):
     end: int  # of its last sound batch
     batches: int
     closed: bool
-    torn: bool  # something that was never acknowledged stands behind the end
+    torn: bool  # unacknowledged bytes follow `end`

@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled key-value store: a versioned tree, effects, transactions and dumps."""

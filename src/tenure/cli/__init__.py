@@ -4,7 +4,7 @@ import sys
 
 __all__ = ["main"]
 
-EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE: away from 1 to 3, which are verdicts of `check-history`
+EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE; 1 to 3 are results of `check-history`
 
 
 def main() -> None:

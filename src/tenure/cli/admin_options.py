@@ -1,6 +1,6 @@
-"""What the commands that talk to a running member have in common: whom they ask, with what token, and how they end.
+"""Options, credentials and exit codes shared by the commands that talk to a running member.
 
-Exit codes: 0 done, 1 refused or not reached, 2 the command line makes no sense, 3 the outcome is unknown.
+Exit codes: 0 done, 1 refused or not reached, 2 invalid arguments, 3 the outcome is unknown.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def admin_options(command: Decorated) -> Decorated:
             type=click.FloatRange(0.05, 60),
             default=10.0,
             show_default=True,
-            help="Repeat a call that is refused for now for this many seconds.",
+            help="Retry a temporarily refused call for this many seconds.",
         ),
         click.option(
             "--token-file",
@@ -71,14 +71,14 @@ def admin_options(command: Decorated) -> Decorated:
 
 
 def console_for_tables() -> Console:
-    """Standard output for `rich`. In a pipe lines are as long as they come: a script wants them whole."""
+    """Return a `rich` console. Lines written to a pipe are not wrapped, so that scripts can parse them."""
     from rich.console import Console
 
     return Console(highlight=False, width=None if sys.stdout.isatty() else UNFOLDED)
 
 
 def read_token(file: Path | None) -> str | None:
-    """The token of a file, else of the environment; None: there is none."""
+    """Return the token from the file, else from the environment, else None."""
     if file is None:
         return os.environ.get(TOKEN_VARIABLE) or None
     try:
@@ -88,7 +88,7 @@ def read_token(file: Path | None) -> str | None:
 
 
 def trust(ca: Path | None) -> ssl.SSLContext | None:
-    """How to know the members asked; None: by plain HTTP, not at all."""
+    """Return the TLS context that verifies members, or None for plain HTTP."""
     from tenure.admin import client_tls
     from tenure.errors import CredentialsError
 
@@ -109,7 +109,7 @@ def client_of(addresses: tuple[str, ...], token_file: Path | None, ca: Path | No
 
 
 def ask(question: Callable[[], dict[str, Any]], *, as_json: bool) -> dict[str, Any]:
-    """The answer to a question; an error ends the process with a word about it."""
+    """Run `question` and return its answer. On an error, print it and exit."""
     from tenure.admin.wire import error_json
     from tenure.errors import NotLeader, OutcomeUnknown, TenureError
 
@@ -129,11 +129,11 @@ def ask(question: Callable[[], dict[str, Any]], *, as_json: bool) -> dict[str, A
 
 
 def echo_json(answer: dict[str, Any]) -> None:
-    """One object, on one line."""
+    """Print one JSON object on one line."""
     click.echo(json.dumps(answer))
 
 
 def leave(message: str, code: int) -> NoReturn:
-    """End the process with a word on standard error."""
+    """Print a message to standard error and exit."""
     click.echo(message, err=True)
     sys.exit(code)

@@ -1,6 +1,6 @@
-"""The command group: every subcommand lives in a module of its own, which is imported when it is asked for.
+"""The `tenure` command group. Each subcommand has its own module, which is imported on demand.
 
-A member that serves thus loads no simulator, and one subcommand whose extra is missing does not take the others along.
+So `tenure serve` does not load the simulator, and a missing extra breaks only the subcommand that needs it.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Subcommands(click.Group):
     """A group that knows its subcommands by name and imports them on use."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Every name, in the order in which people meet them."""
+        """Return the names in the order in which a new user needs them."""
         return [*COMMANDS, *sorted(super().list_commands(ctx))]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:

@@ -1,7 +1,7 @@
-"""`tenure check-history FILE`: judge a history and answer by the exit code.
+"""`tenure check-history FILE`: checks a history for linearizability and reports the result as the exit code.
 
-The codes are a contract with scripts: whatever goes wrong inside must not look like a verdict, so an internal error and
-an interrupt leave by codes of their own instead of click's and Python's 1.
+Scripts rely on the exit codes. An internal error or an interrupt must not look like a violation, so each has its own
+code instead of the usual 1.
 """
 
 from __future__ import annotations
@@ -62,11 +62,11 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     except Exception:  # noqa: BLE001 - whatever it is, it must not leave by a verdict's code
         leave(f"{traceback.format_exc()}tenure: internal error, no verdict", EXIT_INTERNAL)
     if not report.operations:
-        leave(f"tenure: {file} has no operations: there is nothing to judge", EXIT_BAD_INPUT)
+        leave(f"tenure: {file} has no operations: there is nothing to check", EXIT_BAD_INPUT)
     try:
         click.echo(summary(report))
     except BrokenPipeError:
-        sys.stdout = io.StringIO()  # nobody reads; the code still tells
+        sys.stdout = io.StringIO()  # the reader is gone; the exit code still has the result
     sys.exit(EXIT_CODES[report.verdict])
 
 

@@ -1,8 +1,8 @@
-"""`Exerciser`: a small mixed load inside a member's own process, timed call by call, and judged.
+"""`Exerciser`: a small mixed load inside a member's process that times and checks every call.
 
-It works while its member leads and idles while it follows. Most calls are lease reads, some are quorum reads, some are
-writes to a counter; every call that succeeds is timed. It also knows what each read must at least show: its own last
-acknowledged increment. A read that shows less is counted in `stale`, and one such read is a failure of the product.
+It runs only while its member leads. Most calls are lease reads; the rest are quorum reads and increments of a counter.
+Every read must show at least the last acknowledged increment. One that does not is counted in `stale`, and means a bug
+in tenure.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = ["COUNTER", "Exerciser"]
 COUNTER = b"demo:counter"
 CALL_S = 1.0
 IDLE_S = 0.02
-# One round: what is done in it, in this order.
+# The calls of one round, in order.
 ROUND = ("write",) + ("lease_read",) * 8 + ("linearizable_read",) + ("lease_read",) * 6
 
 
@@ -122,7 +122,7 @@ class Exerciser:
         return duration_ns
 
     def _first(self, what: str) -> None:
-        """Note the instant of the first of its kind since this member came to lead."""
+        """Record the time of the first such call since this member became leader."""
         if not self._leadership[what]:
             self._leadership[what] = now_ns()
 

@@ -1,15 +1,15 @@
 """How a new host joins a running cluster, and how it comes back to it after a restart.
 
-A running member gives an *invitation*: the cluster's name and identity, what it began with, where its members are, and
-the settings that all of them share. With it the new host opens an engine that belongs to nothing yet. Then, in this
-order, each step safe to be repeated after a crash anywhere:
+A running member sends an *invitation*: the cluster's name and id, its initial configuration, its members' addresses,
+and the shared settings. The new host opens an engine with it and goes through these steps, each of which is safe to
+repeat after a crash:
 
     the directory exists -> added as a learner -> caught up -> promoted, unless it is to stay a learner
 
-The directory comes first, so that a host that is added has an identity that it will not forget. Where it is empty, and
-the id belongs to a member at the same address, a disk was lost: the leader takes the host in as a new member. Under any
-other id that was used before it is refused: whatever had that id may have promised or voted. The invitation is kept in
-the directory as `joined`, so a restart needs nobody's answer.
+The directory comes first, so that an added host has a durable identity. If the directory is empty and the id belongs to
+a member at the same address, that member lost its disk, and the leader adds the host as a new member. Any other used id
+is refused, because its former owner may have promised or voted. The invitation is saved in the file `joined`, so a
+restart does not depend on other members.
 """
 
 from __future__ import annotations
@@ -69,8 +69,8 @@ class Invitation:
 
     Attributes:
         cluster: its name.
-        roster: its identity, what it began with, and the book of addresses.
-        members: where its members are, by id, as far as anybody told.
+        roster: its identity, its initial configuration, and the address book.
+        members: the known addresses of its members, by id.
         belonging: the ids that belong to it now.
         config: the settings that all members share, by name.
     """
@@ -83,7 +83,7 @@ class Invitation:
 
 
 def invitation_json(settings: Settings) -> dict[str, Any]:
-    """What a running member tells who wants to join, besides its membership.
+    """Build the invitation that a running member sends to a joining host, apart from the membership.
 
     Raises:
         Refused: this member's directory does not say what the cluster began with.
@@ -92,7 +92,7 @@ def invitation_json(settings: Settings) -> dict[str, Any]:
 
 
 def invite(answer: Mapping[str, Any]) -> Invitation:
-    """The invitation that a member's answer holds.
+    """Parse the invitation in a member's answer.
 
     Raises:
         ProtocolError: it holds none.
@@ -110,11 +110,11 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
                 members[int(one["id"])] = MemberAddresses(peer, admin=one["admin"])
         config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
         name = str(answer["cluster"])
-        # a recovered cluster is no longer the one that its name makes
+        # a recovered cluster's id is not derived from its name
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
         return Invitation(cluster, roster, members, frozenset(int(one["id"]) for one in told), config)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise ProtocolError(f"what was asked for an invitation does not give one: {error}") from None
+        raise ProtocolError(f"the answer is not a valid invitation: {error}") from None
 
 
 def keep(directory: Path, answer: Mapping[str, Any]) -> None:
@@ -150,18 +150,18 @@ def recall(directory: Path) -> Mapping[str, Any] | None:
 def joining_settings(
     contacts: Sequence[str], table: dict[str, Any], *, directory: str | None, token: str | None, **flags: Any
 ) -> tuple[Settings, Mapping[str, Any]]:
-    """The settings of a member that joins, and the invitation that they rest on.
+    """Return the settings of a joining member, and the invitation that they are based on.
 
     Args:
         contacts: admin addresses of running members.
         table: contents of a settings file; may be empty.
         directory: the `--directory` flag.
-        token: what the contacts want to see.
+        token: the contacts' admin token.
         flags: the rest, as for `parse_settings`.
 
     Raises:
-        InvalidArgument: the settings are of no use, or the id may not be used.
-        TenureError: nobody invites, and no former invitation is there.
+        InvalidArgument: the settings are invalid, or the id may not be used.
+        TenureError: no member sent an invitation, and none is saved.
     """
     known = {"cluster": "not yet known"} | table
     own = parse_settings(known, directory=directory, token=token, **flags)
@@ -183,7 +183,7 @@ def joining_settings(
 
 
 def everybody(invitation: Invitation, own: Settings) -> dict[int, MemberAddresses]:
-    """Where members are, by the invitation, with what the own settings say of them besides; and this member itself."""
+    """Merge the member addresses of the invitation with those of the local settings, including this member's."""
     found = {
         id: dataclasses.replace(own.members.get(id, one), peer=one.peer, admin=one.admin or admin_of(own, id))
         for id, one in invitation.members.items()
@@ -192,7 +192,7 @@ def everybody(invitation: Invitation, own: Settings) -> dict[int, MemberAddresse
 
 
 def admin_of(own: Settings, id: int) -> str | None:
-    """The admin address that the own settings have of a member."""
+    """Return a member's admin address from the local settings."""
     return own.members[id].admin if id in own.members else None
 
 
@@ -200,18 +200,18 @@ def check_cluster(invitation: Invitation, name: str | None) -> None:
     """Refuse an invitation to another cluster than the one that the settings name."""
     if name is not None and cluster_uuid(name) != invitation.roster.cluster_id:
         raise InvalidArgument(
-            f"cluster: {name} is wanted, but the member asked belongs to {invitation.cluster}", field="cluster"
+            f"cluster: the settings name {name}, but the member asked belongs to {invitation.cluster}", field="cluster"
         )
 
 
 def client_for(own: Settings, contacts: Sequence[str]) -> AdminClient:
-    """Asks other members as this one's settings say that they are known."""
+    """Create an admin client with this member's credentials."""
     authority = own.config.authority_file
     return AdminClient(contacts, token=own.admin_token, tls=None if authority is None else client_tls(authority))
 
 
 def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -> Mapping[str, Any]:
-    """From who runs; else, for a member that was here before, from its directory."""
+    """Ask the running members for an invitation. A restarting member falls back on the saved one."""
     try:
         return client_for(own, contacts).get("/v1/cluster", timeout=ASK_S)
     except ValueError as error:
@@ -221,13 +221,13 @@ def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -
         if kept is None:
             if isinstance(error, TenureError):
                 raise
-            raise Refused(f"nobody invites: {error}") from error
-        logger.warning("nobody invites (%s): the invitation of %s serves", error, own.directory)
+            raise Refused(f"no member sent an invitation: {error}") from error
+        logger.warning("no member sent an invitation (%s): using the one saved in %s", error, own.directory)
         return kept
 
 
 def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> None:
-    """Refuse an id or an address that is another's.
+    """Refuse an id or an address that belongs to another member.
 
     Raises:
         AlreadyMember: the id was used before, by a directory that is not here.
@@ -250,9 +250,9 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
 
 
 class Joiner:
-    """Takes an open engine into its cluster, in a thread of its own; `done` tells when it is over, `error` how.
+    """Joins an open engine to its cluster on a separate thread. `done` and `error` report the result.
 
-    `came_back`: it was taken in before its last restart. Then only a removal meanwhile is an error.
+    `came_back` means that the member had joined before its last restart. Then only a removal since then is an error.
     """
 
     def __init__(
@@ -265,7 +265,7 @@ class Joiner:
         self._engine = engine
         self._client = client
         self._own = own
-        # As every member writes it: by it this one knows itself in what others tell.
+        # Normalised, so that this member recognises its own address in other members' answers.
         self._address = written(*dialled("peer", own.peer))
         self._learner = learner
         before = self._own_info()
@@ -277,11 +277,11 @@ class Joiner:
         self.error: Exception | None = None
 
     def start(self) -> None:
-        """Begin. Once."""
+        """Start joining. Call only once."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Give up; what was asked of the cluster takes its course."""
+        """Stop trying. Changes that were already requested still take effect."""
         self._stopping.set()
 
     def _run(self) -> None:
@@ -293,13 +293,13 @@ class Joiner:
         except (TenureError, OSError) as error:
             self.error = error
         except Exception as error:
-            logger.exception("joining failed")  # an answer that makes no sense, perhaps: this host has not joined
+            logger.exception("joining failed")  # perhaps a malformed answer; this host has not joined
             self.error = error
         finally:
             self.done.set()
 
     def _step(self, name: str, attempt: Callable[[], bool]) -> None:
-        """Repeat `attempt` until it says that it is done, or has no more prospect."""
+        """Repeat `attempt` until it succeeds or can no longer succeed."""
         trouble: Exception | None = None
         while True:
             if self._stopping.is_set():
@@ -309,7 +309,7 @@ class Joiner:
             try:
                 if attempt():
                     break
-            except (OutcomeUnknown, OSError) as error:  # Timeout and a member that is not there are among them
+            except (OutcomeUnknown, OSError) as error:  # includes Timeout and unreachable members
                 trouble = error
             except TenureError as error:
                 if not error.retryable:
@@ -327,14 +327,14 @@ class Joiner:
             request["admin"] = self._own.admin
         try:
             self._client.post("/v1/members", request, timeout=self._patience())
-        except AlreadyMember:  # by an attempt whose outcome was not learnt; or it was removed, and stays so
+        except AlreadyMember:  # added by an attempt with unknown outcome, or removed for good
             return self._is_told()
         return True
 
     def _is_told(self) -> bool:
-        """Whether the leader counts this member; raises when it no longer does, or counts another host under its id.
+        """Whether the leader lists this member. Raises if it was removed, or if another host has its id.
 
-        False where only others answer.
+        Returns False if only followers answer.
         """
         answer = self._client.get("/v1/members", timeout=ASK_S)
         id = self._engine.member_id

@@ -1,4 +1,4 @@
-"""`tenure transfer-leader` and `tenure snapshot`: what one running member is told to do now."""
+"""`tenure transfer-leader` and `tenure snapshot`: one-off requests to a running member."""
 
 from __future__ import annotations
 

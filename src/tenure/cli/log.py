@@ -1,12 +1,12 @@
-"""`tenure log verify|dump DIRECTORY`: what stands in a member's directory, and whether a start would take it.
+"""`tenure log verify|dump DIRECTORY`: shows a member's log, and whether the member could start from it.
 
 Both only read; the member must not be running. The exit codes are a contract with scripts:
 
-    0   whole
-    1   whole, but for a torn tail: the rest of a write that nobody was told of, which the next start cuts off
+    0   intact
+    1   intact except for a torn tail: part of an unacknowledged write, which the next start cuts off
     2   bad arguments
     3   damaged
-    4   no verdict: no directory of a member, in use, of a newer format, not to be read
+    4   not decided: not a member's directory, in use, of a newer format, or unreadable
     70  an internal error
 """
 
@@ -50,7 +50,7 @@ class Exit(IntEnum):
 
 @dataclass
 class Finding:
-    """Something wrong: where, and what."""
+    """A problem and its location."""
 
     path: str
     offset: int | None
@@ -144,7 +144,7 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
 
 
 def judge(directory: str) -> Verdict:
-    """Read everything; raises what leaves no verdict."""
+    """Check the whole directory. Raises if it cannot be checked."""
     from tenure._storage.inspection import LogReader
     from tenure.errors import CorruptLog, NewerFormat, StorageError
 
@@ -188,7 +188,7 @@ def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
 
 
 def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
-    """Read every snapshot to its end, and see whether each log that begins behind one has it."""
+    """Verify every snapshot, and check that each compacted log has one to start from."""
     from tenure._storage.snapshot_file import SnapshotFolder
     from tenure.errors import CorruptLog, ForeignCluster
 
@@ -213,13 +213,13 @@ def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, Recov
         verdict.snapshots.append(found)
     for group, log_of in groups.items():
         if log_of.snapshot is not None and group not in joined:
-            behind = f"which begins behind index {log_of.snapshot.index}"
+            behind = f"which begins after index {log_of.snapshot.index}"
             what = f"no sound snapshot joins the log of group {group}, {behind}"
             verdict.damage.append(Finding(verdict.directory, None, what))
 
 
 def joins(found: RecoveredGroup | None, index: int, term: int) -> bool:
-    """Whether the log goes on where this snapshot ends."""
+    """Whether the log continues where this snapshot ends."""
     if found is None:
         return False
     base = 0 if found.snapshot is None else found.snapshot.index
@@ -296,13 +296,13 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
 
 @contextmanager
 def no_verdict_but_ours(directory: str) -> Iterator[None]:
-    """Whatever goes wrong outside the log must not leave by a code that is a verdict."""
+    """Give unrelated errors exit codes that cannot be mistaken for a result of the check."""
     from tenure.errors import TenureError
 
     try:
         yield
     except BrokenPipeError:
-        sys.stdout = io.StringIO()  # nobody reads
+        sys.stdout = io.StringIO()  # the reader is gone
         sys.exit(Exit.NO_VERDICT)
     except (TenureError, OSError) as error:
         warn(f"{directory}: {error}")

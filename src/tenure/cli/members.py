@@ -1,4 +1,4 @@
-"""`tenure members`: who belongs to a running cluster, and changes of it, one at a time."""
+"""`tenure members`: lists and changes the members of a running cluster."""
 
 from __future__ import annotations
 
@@ -103,20 +103,20 @@ def change(
     timeout: float,
     as_json: bool,
 ) -> None:
-    """One change, and the membership that it made."""
+    """Request one change and print the resulting membership."""
     client = client_of(addresses, token_file, ca)
     show(ask(lambda: client.post(PATH, request, timeout=timeout), as_json=as_json), as_json=as_json)
 
 
 def show(answer: dict[str, Any], *, as_json: bool) -> None:
-    """A membership as one JSON object or as a table."""
+    """Print a membership as a JSON object or a table."""
     if as_json:
         echo_json(answer)
         return
     console = console_for_tables()
     console.print(members_table(answer))
     if answer["joint"]:
-        console.print("The configuration is joint: both its halves decide until it is left.")
+        console.print("The configuration is joint: decisions need a majority of both halves until it ends.")
 
 
 def members_table(answer: dict[str, Any]) -> Table:
@@ -135,7 +135,7 @@ def members_table(answer: dict[str, Any]) -> Table:
 
 
 def role(one: dict[str, Any]) -> str:
-    """What a member is in the configuration."""
+    """Return a member's role in the configuration."""
     if one["voter"]:
         return "voter"
     if one["learner"]:

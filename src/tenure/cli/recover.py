@@ -1,6 +1,6 @@
 """`tenure recover`: a new cluster from one surviving member, when the majority of the old one is lost for good.
 
-Exit codes: 0 done, 1 the directory cannot be used, 2 the command line makes no sense or nobody confirmed.
+Exit codes: 0 done, 1 the directory cannot be used, 2 invalid arguments or no confirmation.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
 
 
 def confirm(directory: str, survivor: Survivor) -> None:
-    """Go on only when the operator has typed what is about to happen."""
+    """Exit unless the operator types the confirmation phrase."""
     click.echo(
         WARNING.format(
             directory=directory,
@@ -107,12 +107,12 @@ def confirm(directory: str, survivor: Survivor) -> None:
         err=True,
     )
     wanted = f"recover member {survivor.member_id}"
-    click.echo(f"\nTo go on, type: {wanted}", err=True)
+    click.echo(f"\nTo continue, type: {wanted}", err=True)
     if sys.stdin.readline().strip() != wanted:
         leave("tenure: not confirmed; nothing was changed", EXIT_USELESS)
 
 
 def leave(message: str, code: int) -> NoReturn:
-    """End the process with a word on standard error."""
+    """Print a message to standard error and exit."""
     click.echo(message, err=True)
     sys.exit(code)

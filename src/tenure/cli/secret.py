@@ -1,8 +1,8 @@
-"""`tenure secret`: the file by which members know each other, and its renewal while they run.
+"""`tenure secret`: creates the secret with which members authenticate, and rotates it while they run.
 
-A running member reads the file again within a second or two, shows the first secret in it and accepts all. So a secret
-is exchanged in two steps, each brought to every member before the next: `--add` puts a new one first, `--only-first`
-forgets the others.
+A running member reloads the file within a second or two, presents its first secret and accepts all of them. So rotation
+has two steps, and each must reach every member before the next: `--add` puts a new secret first, and `--only-first`
+removes the others.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def secret(file: Path, add: bool, only_first: bool) -> None:
     from tenure.errors import CredentialsError
 
     if add and only_first:
-        raise click.UsageError("--add and --only-first are two steps: bring the file to every member in between")
+        raise click.UsageError("--add and --only-first are two steps: copy the file to every member in between")
     try:
         kept = read_secrets(file) if add or only_first else []
         if only_first:
@@ -37,7 +37,7 @@ def secret(file: Path, add: bool, only_first: bool) -> None:
         else:
             write(file, [new_secret(), *kept], anew=not add)
     except FileExistsError:
-        leave(f"{file} exists, and members may rest on it: --add puts a new secret before the old one")
+        leave(f"{file} exists, and members may be using it: --add puts a new secret before the old one")
     except CredentialsError as error:
         leave(str(error))
     except OSError as error:
@@ -45,7 +45,7 @@ def secret(file: Path, add: bool, only_first: bool) -> None:
 
 
 def write(file: Path, secrets: list[str], *, anew: bool) -> None:
-    """Members that read the file meanwhile see it whole, as it was or as it will be."""
+    """Write the file atomically, so that running members never read half of it."""
     target = file if anew else file.with_name(f".{file.name}.{os.getpid()}")
     try:
         with os.fdopen(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as stream:
@@ -65,6 +65,6 @@ def write(file: Path, secrets: list[str], *, anew: bool) -> None:
 
 
 def leave(message: str) -> None:
-    """End the process with a word on standard error."""
+    """Print a message to standard error and exit."""
     click.echo(f"tenure: {message}", err=True)
     sys.exit(EXIT_REFUSED)

@@ -1,10 +1,11 @@
 """`tenure serve`: run one member of a cluster until a signal ends it.
 
-Standard output carries one line of JSON, once the member listens, with the addresses it really has; the log goes to
-standard error. With `--join` a new member says it once it has joined. SIGTERM or SIGINT stops it gracefully:
-leadership is handed over, what was accepted is finished. A second one stops it at once. SIGUSR1 ends the load that
-`--exercise` makes. Exit codes: 0 stopped, 1 the member failed or could not join, 2 the settings or the directory are of
-no use, 130 or 143 stopped by a second signal.
+Once the member listens (with `--join`: once it has joined), it prints one line of JSON with its actual addresses. The
+log goes to standard error. SIGTERM or SIGINT stops it gracefully: it hands over leadership and finishes accepted
+requests. A second signal stops it at once. SIGUSR1 ends the load of `--exercise`.
+
+Exit codes: 0 stopped, 1 the member failed or could not join, 2 the settings or the directory cannot be used, 130 or 143
+stopped by a second signal.
 """
 
 from __future__ import annotations
@@ -176,7 +177,7 @@ def serve(
     from tenure.cli.settings import load, member_flag, parse_settings
 
     logging.basicConfig(
-        level=logging.DEBUG if log_level == "debug" else logging.INFO,  # changes of role are reported, logged or not
+        level=logging.DEBUG if log_level == "debug" else logging.INFO,  # role changes are recorded at every level
         stream=sys.stderr,
         format="%(asctime)s.%(msecs)03d %(levelname)-7s %(name)s: %(message)s",
         datefmt="%Y-%m-%dT%H:%M:%S",
@@ -227,13 +228,13 @@ def pair(text: str) -> tuple[str, str]:
 
 
 def leave(message: str, code: int) -> NoReturn:
-    """End the process with a word on standard error."""
+    """Print a message to standard error and exit."""
     click.echo(message, err=True)
     sys.exit(code)
 
 
 class Signals:
-    """SIGTERM and SIGINT as a queue; what a handler may do is little."""
+    """Queues SIGTERM and SIGINT, because a signal handler can safely do very little."""
 
     def __init__(self) -> None:
         self._arrived: queue.SimpleQueue[int] = queue.SimpleQueue()
@@ -244,8 +245,8 @@ class Signals:
         self._arrived.put(number)
 
     def follow_input(self) -> None:
-        """Take the end of standard input for a SIGTERM. Any thread."""
-        while os.read(0, 4096):  # not through sys.stdin, whose lock would be missed when the interpreter ends
+        """Treat the end of standard input as SIGTERM. May run on any thread."""
+        while os.read(0, 4096):  # not sys.stdin, whose lock the interpreter needs at exit
             pass
         self._arrived.put(signal.SIGTERM)
 
@@ -266,7 +267,7 @@ class RoleEvents(logging.Handler):
         logging.getLogger("tenure.engine").addHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Keep what says of which kind it is."""
+        """Keep the records that name an event."""
         event = getattr(record, "event", None)
         if event is not None:
             facts = {name: getattr(record, name) for name in ("state", "term", "leader") if hasattr(record, name)}
@@ -274,7 +275,7 @@ class RoleEvents(logging.Handler):
 
     def last(self) -> list[dict[str, Any]]:
         """Oldest first."""
-        self.acquire()  # what `emit` is called under: a deque may not grow while it is copied
+        self.acquire()  # the lock of `emit`: a deque must not grow while it is copied
         try:
             return list(self._events)
         finally:
@@ -282,7 +283,7 @@ class RoleEvents(logging.Handler):
 
 
 class ServedMember:
-    """A member, its endpoints and its end. Made and run by the main thread."""
+    """A member with its endpoints and its shutdown. Created and run by the main thread."""
 
     def __init__(self, settings: Settings, exercise: float | None) -> None:
         """Open everything; on an error nothing stays open."""
@@ -313,7 +314,7 @@ class ServedMember:
                 places={one.peer: one.admin for one in settings.members.values() if one.admin is not None},
                 cluster=lambda: invitation_json(settings),
             )
-            if settings.own.admin is not None:  # the last one: who asks it finds the others there
+            if settings.own.admin is not None:  # opened last, so that its reports include the other endpoints
                 host, port = listening("admin", settings.own.admin_listen or settings.own.admin)
                 self.admin = AdminServer(
                     report,
@@ -356,7 +357,7 @@ class ServedMember:
         }
 
     def _members(self) -> dict[str, Any]:
-        """Where everybody is found, as far as this member knows."""
+        """Return the addresses of all members that this one knows."""
         known, admins = self.settings.members, self.control.admins
         places = {one.peer: one for one in known.values()}
         found = {}
@@ -368,7 +369,7 @@ class ServedMember:
 
     def _extras(self) -> Mapping[str, Any]:
         extras: dict[str, Any] = {"keys": self.machine.count(), "state_hash": f"{self.machine.state_hash:016x}"}
-        with contextlib.suppress(TenureError):  # it was closed while it was asked
+        with contextlib.suppress(TenureError):  # closed during the request
             extras["members"] = self._members()
         extras["events"] = self.events.last()
         if self.redis_address is not None:
@@ -381,7 +382,7 @@ class ServedMember:
         return extras
 
     def ready_line(self) -> str:
-        """What standard output says once the member listens."""
+        """The line that is printed once the member listens."""
         own = self.settings.own
         admin = None if self.admin is None else f"{self.admin.host}:{self.admin.port}"
         if own.admin_listen is not None:
@@ -416,7 +417,7 @@ class ServedMember:
             if arrived == signal.SIGUSR1:
                 self._end_exercise()
             elif arrived is not None:
-                logger.info("%s: stopping; once more to stop at once", signal.Signals(arrived).name)
+                logger.info("%s: stopping; send it again to stop at once", signal.Signals(arrived).name)
                 return self._stop(signals)
         failure = engine.status().failure
         logger.error("member %d has failed (%s): stopping", engine.member_id, failure)
@@ -438,7 +439,7 @@ class ServedMember:
             if second not in (None, signal.SIGUSR1):
                 logger.warning("%s again: stopping at once", signal.Signals(second).name)
                 logging.shutdown()
-                os._exit(128 + second)  # threads that hang are why a second signal exists; the log survives any crash
+                os._exit(128 + second)  # do not wait for hung threads; the log survives any crash
         if closer.is_alive():
             logger.error("the member has not stopped in time")
             logging.shutdown()
@@ -468,7 +469,7 @@ class ServedMember:
 
 
 def certificate_of(config: Config) -> ServerCertificate | None:
-    """What the admin endpoint shows; None: it speaks plain HTTP."""
+    """Return the admin endpoint's certificate, or None for plain HTTP."""
     from tenure.admin import ServerCertificate
 
     if config.certificate_file is None or config.key_file is None:

@@ -1,4 +1,4 @@
-"""What `tenure serve` runs: one member's settings, from a TOML file, from flags, or both, where flags win.
+"""The settings of `tenure serve`, from a TOML file, from flags, or both. Flags take precedence.
 
     cluster = "shop"
 
@@ -14,14 +14,13 @@
 `redis_listen`, `dynamodb_listen` and `admin_listen` say otherwise (`listen = "0.0.0.0:7101"`), for one member or, at
 the top, for all.
 
-Relative paths in the file count from its folder, those of flags from the working directory.
+Relative paths in the file start at its folder. Those in flags start at the working directory.
 
 One file serves every member of the cluster; `--id` says which of them this is. Every mistake is an `InvalidArgument`
 whose message names the place.
 
-A member that joins a running cluster needs to say no more than its own id and address: the rest is in the invitation
-that a running member gives it (see `join.py`). What the file or the flags say all the same wins over the invitation,
-except for who belongs to the cluster.
+A joining member needs only its own id and address. The rest comes from a running member's invitation (see `join.py`).
+The file and the flags override the invitation, except for the cluster's membership.
 """
 
 from __future__ import annotations
@@ -79,7 +78,7 @@ PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
 class MemberAddresses:
     """Where one member of the cluster is found, as "host:port"; only `peer` is needed.
 
-    What ends in `listen` is where its own machine takes connections, where that is not what others dial.
+    The fields that end in `listen` are the local listen addresses, if those differ from what others dial.
     """
 
     peer: str
@@ -102,14 +101,14 @@ class Settings:
         cluster: the cluster's name, or its UUID.
         member_id: this member.
         directory: where it keeps its log.
-        members: everybody whose addresses are known, this member included.
+        members: all members whose addresses are known, this member included.
         config: the engine's settings.
         admin_token: what requests to the admin endpoint must carry; None: nothing.
-        roster: what the cluster began with, for who was not there; None: with `members`.
-        redis_password: what Redis clients must show first; None: nothing.
+        roster: the cluster's initial configuration, for a member that joins later; None: `members`.
+        redis_password: the password of Redis clients, if any.
         dynamodb_keys: secrets of DynamoDB clients by access key id; without any, every signature will do.
-        dynamodb_keys_file: where they stand, and are read again when they change.
-        io_threads: how many threads serve Redis clients beside the loop.
+        dynamodb_keys_file: the file with those keys, reloaded when it changes.
+        io_threads: how many threads serve Redis clients in addition to the main loop.
     """
 
     cluster: str
@@ -131,7 +130,7 @@ class Settings:
 
 
 def load(path: Path) -> dict[str, Any]:
-    """The contents of a TOML file. Relative paths in it count from its folder."""
+    """Read a TOML file, and resolve its relative paths against its folder."""
     try:
         table = tomllib.loads(path.read_text(encoding="utf-8-sig"))
     except OSError as error:
@@ -144,7 +143,7 @@ def load(path: Path) -> dict[str, Any]:
 
 
 def anchored(table: dict[str, Any], folder: Path) -> dict[str, Any]:
-    """`table` with its relative paths counted from `folder`."""
+    """Return `table` with its relative paths resolved against `folder`."""
 
     def anchor(name: str, value: Any) -> Any:
         if name == "directory":
@@ -153,7 +152,7 @@ def anchored(table: dict[str, Any], folder: Path) -> dict[str, Any]:
             return anchored(value, folder)
         if name not in FILES or not isinstance(value, str) or not value:
             return value
-        # Where it stood for earlier versions, if it is not beside the settings.
+        # Fall back on the working directory, which earlier versions used.
         return str(folder / value if (folder / value).exists() or not Path(value).exists() else value)
 
     return {name: anchor(name, value) for name, value in table.items()}
@@ -162,7 +161,7 @@ def anchored(table: dict[str, Any], folder: Path) -> dict[str, Any]:
 def data_directory(name: str, folder: Path) -> Path:
     """The directory `name` of settings in `folder`.
 
-    Earlier versions counted from the working directory: a member that is found there, and only there, stays there.
+    Earlier versions resolved it against the working directory. A member whose data is only there keeps using it.
     """
     wanted, former = folder / name, Path(name)
     if is_fresh(former) or not is_fresh(wanted):
@@ -181,7 +180,7 @@ def member_flag(text: str) -> tuple[int, dict[str, Any]]:
     first, *rest = text.split(",")
     id, equals, peer = first.partition("=")
     if not equals or not id.isdecimal():
-        raise InvalidArgument(f"--member {text}: wants ID=HOST:PORT", field="member")
+        raise InvalidArgument(f"--member {text}: expected ID=HOST:PORT", field="member")
     table: dict[str, Any] = {"peer": peer}
     for part in rest:
         name, equals, value = part.partition("=")
@@ -212,7 +211,7 @@ def parse_settings(
     """Settings from a file's contents and from flags, which win.
 
     Raises:
-        InvalidArgument: something is missing, unknown or makes no sense; the message names it.
+        InvalidArgument: something is missing, unknown or invalid; the message names it.
     """
     unknown = sorted(set(table) - KNOWN)
     if unknown:
@@ -222,12 +221,14 @@ def parse_settings(
     if isinstance(own_id, int) and peer is not None:
         named[own_id] = {**named.get(own_id, {}), "peer": peer}
     if not named:
-        raise InvalidArgument("members: none is known; name a file that has them, or say --member", field="members")
+        raise InvalidArgument(
+            "members: none are given; name a settings file that lists them, or use --member", field="members"
+        )
     if own_id is None and len(named) == 1:
         (own_id,) = named
     if not isinstance(own_id, int) or own_id not in named:
         known = ", ".join(map(str, sorted(named)))
-        trouble = "say by --id which member this is" if own_id is None else f"{own_id!r} is none of the members"
+        trouble = "use --id to say which member this is" if own_id is None else f"{own_id!r} is not one of the members"
         raise InvalidArgument(f"id: {trouble}: {known}", field="id")
     own = dict(named[own_id])
     own = {name: table[name] for name in LISTENS if name in table} | own
@@ -248,7 +249,7 @@ def parse_settings(
     found = {id: addresses(id, named[id]) for id in sorted(named)}
     where = directory or own.get("directory") or table.get("directory")
     if not isinstance(where, str):
-        raise InvalidArgument("directory: where this member keeps its log; say --directory", field="directory")
+        raise InvalidArgument("directory: this member needs a data directory; use --directory", field="directory")
     keys_file = dynamodb_keys_file(table, files or {})
     return Settings(
         cluster=name,
@@ -265,7 +266,7 @@ def parse_settings(
 
 
 def config_table(table: dict[str, Any], files: Mapping[str, str | None] | None) -> Any:
-    """What the settings say of the engine, with the files that hold credentials, which stand beside it."""
+    """Return the `[config]` table, merged with the settings that name credential files."""
     config = table.get("config", {})
     if not isinstance(config, dict):
         return config
@@ -279,7 +280,7 @@ def redis_password(table: dict[str, Any], files: Mapping[str, str | None]) -> st
     if name is None:
         return os.environ.get(PASSWORD_VARIABLE) or None
     if not isinstance(name, str):
-        raise InvalidArgument(f"redis_password_file: {name!r} is no name of a file", field="redis_password_file")
+        raise InvalidArgument(f"redis_password_file: {name!r} is not a file name", field="redis_password_file")
     password = read_private(name, "redis_password_file").strip()
     if not password:
         raise InvalidArgument(f"redis_password_file: {name} is empty", field="redis_password_file")
@@ -290,7 +291,7 @@ def dynamodb_keys_file(table: dict[str, Any], files: Mapping[str, str | None]) -
     """The file with access keys that flags or settings name."""
     name = files.get("dynamodb_keys_file") or table.get("dynamodb_keys_file")
     if name is not None and not isinstance(name, str):
-        raise InvalidArgument(f"dynamodb_keys_file: {name!r} is no name of a file", field="dynamodb_keys_file")
+        raise InvalidArgument(f"dynamodb_keys_file: {name!r} is not a file name", field="dynamodb_keys_file")
     return name
 
 
@@ -308,17 +309,17 @@ def admin_token(table: dict[str, Any]) -> str | None:
 def member_tables(table: Any) -> dict[int, dict[str, Any]]:
     """The file's `members`, by id."""
     if not isinstance(table, dict):
-        raise InvalidArgument("members: wants a table for each member, [members.1] and so on", field="members")
+        raise InvalidArgument("members: expected a table for each member, [members.1] and so on", field="members")
     found = {}
     for id, one in table.items():
         if not id.isdecimal() or not isinstance(one, dict):
-            raise InvalidArgument(f"members.{id}: wants a number for an id, and a table", field="members")
+            raise InvalidArgument(f"members.{id}: expected a numeric id and a table", field="members")
         found[int(id)] = one
     return found
 
 
 def named_unknown(unknown: list[str], known: Iterable[str]) -> str:
-    """Settings that there are not, each with the one that may be meant."""
+    """Describe unknown settings, each with its closest match."""
     meant = [(name, difflib.get_close_matches(name, known, 1)) for name in unknown]
     return "unknown settings: " + ", ".join(f"{name} ({like[0]}?)" if like else name for name, like in meant)
 
@@ -342,10 +343,10 @@ def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:
         if name in table and table[name] == table.get(other):
             place = f"members.{id}.{other}"
             raise InvalidArgument(
-                f"{place}: {table[name]} is what {name} says: each needs a port of its own", field=place
+                f"{place}: {table[name]} is also used for {name}: each needs a port of its own", field=place
             )
     host, _ = split_address(table["peer"])
-    for name in FOR_CLIENTS:  # who says only where to listen is found where the member is
+    for name in FOR_CLIENTS:  # with only a listen address, clients use the member's host
         if name not in table and f"{name}_listen" in table:
             table = {**table, name: written(host, split_address(table[f"{name}_listen"])[1])}
     return MemberAddresses(**table)
@@ -354,7 +355,7 @@ def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:
 def parse_config(table: Any, overrides: dict[str, str]) -> Config:
     """A `Config` from the file's table and from `--set name=value`."""
     if not isinstance(table, dict):
-        raise InvalidArgument("config: wants a table", field="config")
+        raise InvalidArgument("config: expected a table", field="config")
     values: dict[str, Any] = dict(table)
     for name, text in overrides.items():
         try:

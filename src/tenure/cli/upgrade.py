@@ -1,6 +1,6 @@
-"""`tenure upgrade DIRECTORY...`: directories of the first version become directories of today's.
+"""`tenure upgrade DIRECTORY...`: converts data directories of the first release to the current format.
 
-Exit codes: 0 every directory is of today's format now, 1 one at least is not, 2 the command line makes no sense.
+Exit codes: 0 all directories have the current format, 1 at least one does not, 2 invalid arguments.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def upgrade(directories: tuple[str, ...], *, dry_run: bool) -> None:
 
 
 def convert(directory: str, *, dry_run: bool) -> Upgraded | None:
-    """One directory, under a progress bar."""
+    """Convert one directory, showing a progress bar."""
     from rich.console import Console
     from rich.progress import Progress
 
@@ -56,7 +56,7 @@ def convert(directory: str, *, dry_run: bool) -> Upgraded | None:
 
 
 def summary(made: Upgraded | None) -> str:
-    """What became of it, in a line."""
+    """Describe the result in one line."""
     if made is None:
         return "nothing to do"
     content = "the log of a state machine in Python" if made.keys is None else f"{made.keys:,} keys"

@@ -1,4 +1,4 @@
-"""Engines: the handle of one member of a replicated group. `NativeEngine` is tenure's own, compiled one."""
+"""An engine is the Python handle of one member of a replicated group. `NativeEngine` is the built-in one."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """Compiled code is loaded with the first use of what needs it."""
+    """Import the names that need compiled code lazily, on first use."""
     if name == "Lease":
         from tenure._core.lease import Lease
 

@@ -1,8 +1,8 @@
-"""Addresses of members: what others dial, and where a member listens.
+"""Parses member addresses: the one that peers dial, and the one that a member listens on.
 
-Both are written "host:port", an IPv6 address in brackets. What others dial may be a name, which nobody looks up here:
-the host that dials does, each time, so a name need not exist yet and may lead elsewhere tomorrow. Where a member
-listens is an address of this machine, so a name is looked up at once.
+Both are written "host:port", with IPv6 addresses in brackets. A dialled name is not resolved here but on every
+connection attempt, so it need not exist yet and may move. A listen address belongs to this machine, so its name is
+resolved at once.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ MOST_NAME_CHARACTERS = 253
 
 
 def dialled(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]:
-    """Host and port where others reach a member; port 0 stands for the one that it gets when it listens.
+    """Parse the address that peers dial. Port 0 means the port that the member gets when it listens.
 
-    With `insecure`, for tests, that may be 0.0.0.0: programs on the same machine reach it.
+    With `insecure`, for tests, 0.0.0.0 is allowed: programs on the same machine can reach it.
 
     Raises:
-        InvalidArgument: nobody can dial that; the message says what is wrong with it.
+        InvalidArgument: the address cannot be dialled; the message says why.
     """
     host, port = split(field, text)
     try:
@@ -31,17 +31,15 @@ def dialled(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]
     except ValueError:
         return name(field, host), port
     if address.is_unspecified and not insecure:
-        raise refuse(
-            field, f"{text} is where to listen, which nobody can dial: say that as `listen`, and here what others dial"
-        )
+        raise refuse(field, f"{text} cannot be dialled: pass it as `listen`, and put the address that others dial here")
     return str(address), port
 
 
 def listening(field: str, text: str) -> tuple[str, int]:
-    """Numeric address and port of this machine; of a name's addresses IPv4 is preferred.
+    """Resolve a listen address to a numeric host and a port, preferring IPv4.
 
     Raises:
-        InvalidArgument: it is no address, or a name that has none yet.
+        InvalidArgument: the address is invalid, or its name does not resolve.
     """
     host, port = split(field, text)
     try:
@@ -61,12 +59,12 @@ def listening(field: str, text: str) -> tuple[str, int]:
 
 
 def written(host: str, port: int) -> str:
-    """A host and a port as one text."""
+    """Format a host and a port as "host:port"."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def split(field: str, text: str) -> tuple[str, int]:
-    """The two halves of "host:port", without brackets."""
+    """Split "host:port", and remove the brackets of an IPv6 address."""
     host, colon, port = text.rpartition(":")
     if not colon or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise refuse(field, f'{text!r} is not "host:port"')
@@ -78,7 +76,7 @@ def split(field: str, text: str) -> tuple[str, int]:
 
 
 def name(field: str, host: str) -> str:
-    """A name as resolvers take it."""
+    """Validate a host name and encode it for the resolver."""
     try:
         encoded = host.encode("idna").decode()
     except UnicodeError:

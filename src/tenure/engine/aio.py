@@ -1,13 +1,13 @@
 """The engine for asyncio: the same calls, awaited.
 
-Each event loop that uses an engine has one completion inbox: the host puts finished submissions there, one readable
-descriptor announces all of them, and the loop hands them out in a batch. The number of submissions outstanding is
-bounded by the inbox, so a completion always finds room. Cancelling, like a timeout, means giving up: what has begun
-goes on, and the caller that gave up does not learn its outcome; what has not never will. A read that the lease covers
-never suspends.
+Each event loop that uses an engine has one completion inbox. The host puts finished submissions there and signals a
+descriptor, and the loop delivers them in a batch. The inbox's capacity bounds the outstanding submissions, so a
+completion always fits.
 
-An `AsyncEngine` may be used from any number of event loops; what belongs to one loop is touched by that loop's thread
-alone.
+After a cancellation or timeout, a submission that has started continues, but its caller does not learn the outcome. One
+that has not started never will. A read under the lease never suspends.
+
+An `AsyncEngine` may be used from any number of event loops. Only a loop's own thread touches that loop's state.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ __all__ = ["AsyncEngine"]
 
 
 class Pending(NamedTuple):
-    """A submission under way, and the timer that gives it up."""
+    """An outstanding submission and its timeout timer."""
 
     future: asyncio.Future[Outcome]
     timer: asyncio.TimerHandle | None
 
 
 class LoopInbox:
-    """The completions of one event loop. That loop's thread alone calls anything here."""
+    """The completions of one event loop. Use only from that loop's thread."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
@@ -58,14 +58,14 @@ class LoopInbox:
     async def call(
         self, calls: Submissions, call: Call, kind: int, data: bytes | None, argument: int, timeout_s: float
     ) -> Outcome:
-        """Submit and wait for the outcome; raises what a deadline means for this kind of call."""
+        """Submit and wait for the outcome. At the deadline, raise the error that fits this kind of call."""
         if len(self._pending) >= self._capacity:
             raise Overloaded("too many calls of this event loop are under way", limit="inbox")
         tag = next(self._tags)
         future: asyncio.Future[Outcome] = self.loop.create_future()
         claim = calls.post(kind, data, argument, self._inbox, tag)
         timer = None if math.isinf(timeout_s) else self.loop.call_later(timeout_s, expire, future, call, claim)
-        # Given up or not, the entry stays until the completion comes: that is what bounds the inbox.
+        # The entry stays until its completion arrives, even if the caller gives up. That bounds the inbox.
         self._pending[tag] = Pending(future, timer)
         try:
             return await future
@@ -74,7 +74,7 @@ class LoopInbox:
             raise
 
     def _drain(self) -> None:
-        # Where Ctrl-C ends a callback, nothing that was taken out of the inbox is lost, and nothing is done twice.
+        # Deliver completions. If Ctrl-C interrupts this callback, none is lost or delivered twice.
         try:
             self._inbox.drain(self._finished)
             for tag, outcome in self._finished:
@@ -95,7 +95,7 @@ class LoopInbox:
             pending.timer.cancel()
 
     def retire(self) -> None:
-        """The host has stopped: every completion is in the inbox by now."""
+        """Deliver the last completions and stop reading. Call after the host has stopped."""
         if not self._retiring:
             self._retiring = True
             self._drain()
@@ -105,7 +105,7 @@ class LoopInbox:
 
 
 def expire(future: asyncio.Future[Outcome], call: Call, claim: Claim) -> None:
-    """The deadline of a submission passed."""
+    """Fail a submission whose deadline has passed."""
     if not future.done():
         future.set_exception(given_up(call) if claim.give_up() else timed_out(call))
 
@@ -113,8 +113,8 @@ def expire(future: asyncio.Future[Outcome], call: Call, claim: Claim) -> None:
 class AsyncEngine:
     """The awaitable calls of a `NativeEngine`; get it as `engine.aio`.
 
-    Timeouts are seconds; None stands for the engine's own limit, `math.inf` for none. Errors are those of the calls
-    of the same name of `tenure.engine.protocol.Engine`.
+    Timeouts are in seconds. None means the engine's default, and `math.inf` means no limit. Each call raises the same
+    errors as its counterpart in `tenure.engine.protocol.Engine`.
     """
 
     def __init__(self, calls: Submissions) -> None:
@@ -129,10 +129,10 @@ class AsyncEngine:
         if inbox is not None and inbox.loop is loop:
             return inbox
         with self._lock:
-            for key, old in list(self._inboxes.items()):  # also a closed loop whose id this one has now
+            for key, old in list(self._inboxes.items()):  # includes a closed loop whose id was reused
                 if old.loop.is_closed():
                     del self._inboxes[key]
-            if self._retired:  # since it was asked whether the engine is open
+            if self._retired:  # closed after the caller's check
                 raise Closed("the engine is closed")
             inbox = self._inboxes[id(loop)] = LoopInbox(loop)
         return inbox
@@ -146,7 +146,7 @@ class AsyncEngine:
         for inbox in inboxes:
             try:
                 inbox.loop.call_soon_threadsafe(inbox.retire)
-            except RuntimeError:  # that event loop is closed, and nobody waits in it any more
+            except RuntimeError:  # that event loop is closed, so it has no callers left
                 continue
 
     async def _call(self, call: Call, kind: int, data: bytes | None, argument: int, timeout_s: float) -> Outcome:
@@ -164,7 +164,7 @@ class AsyncEngine:
         repeatable: bool = False,
         once: bool = False,
     ) -> ProposalResult:
-        """Replicate a command and return once it was applied here, on any member. Cancelled, its outcome is unknown."""
+        """Replicate a command and return once this member has applied it. If cancelled, the outcome is unknown."""
         data = self._calls.command(data)
         kind = DELIVER if forward else PROPOSE
         code, index, term, leader, value = await self._call(
@@ -199,14 +199,14 @@ class AsyncEngine:
             await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
 
     async def lease_read(self, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
-        """By the lease where it holds, and then without suspending; else by a quorum. Returns the applied index."""
+        """Fence a read by the lease, without suspending, or else by a quorum. Returns the applied index."""
         index = self._calls.try_lease_read()
         if index is not None:
             return index
         return await self.linearizable_read(timeout=timeout)
 
     async def verify_leader(self, *, timeout: float | None = None) -> None:  # noqa: ASYNC109
-        """Return if this member led, by the word of a quorum, at some instant of the call."""
+        """Confirm with a quorum that this member led at some instant during the call."""
         self._calls.verify(await self._read(timeout))
 
     async def transfer_leadership(
@@ -215,7 +215,7 @@ class AsyncEngine:
         *,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> int:
-        """Hand leadership to `target`, or to the most suitable member, and return who leads afterwards."""
+        """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id."""
         calls = self._calls
         deadline = time.monotonic() + calls.limit_s(timeout)
         kind = STEP_DOWN if target is None else TRANSFER
@@ -227,7 +227,7 @@ class AsyncEngine:
         while (successor := calls.successor(term, target)) is None:
             left = deadline - time.monotonic()
             if left <= 0:
-                raise Timeout("nobody has taken over in time, as far as this member knows")
+                raise Timeout("no member has taken over in time, as far as this member knows")
             await asyncio.sleep(min(calls.retry_s, left))
         return successor
 
@@ -244,7 +244,7 @@ class AsyncEngine:
         return leader
 
     async def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:  # noqa: ASYNC109
-        """Stop, without blocking the event loop. Cancelled, the end comes all the same."""
+        """Stop the member without blocking the event loop. Cancelling does not stop the shutdown."""
         await self._calls.end(graceful=graceful, timeout_s=timeout)
 
     async def __aenter__(self) -> AsyncEngine:

@@ -1,8 +1,8 @@
-"""The thread that Python lends to an engine whose state machine is written in Python.
+"""The Python thread that runs a state machine written in Python.
 
-The host never calls into Python; this thread pulls. What it does comes in three kinds: apply committed commands, take
-a snapshot, become what a snapshot says. It decides nothing: when the machine raises, it says so to the host and goes on
-with what that gives it next, which is a snapshot to go back to, or nothing more.
+The host never calls into Python, so this thread pulls its work: apply committed commands, take a snapshot, or restore
+one. It makes no decisions. When the machine raises, it reports that to the host, which either sends a snapshot to roll
+back to or stops sending work.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ logger = logging.getLogger("tenure.engine")
 
 ENTRY_NORMAL = 0  # of `_raft/types.pxd`
 HASH_EVERY = 4096  # entries; the same on all members, so that they have something to compare
-# Between the end of all reads, and a state that is older: time for readers that passed the fence before.
+# The delay between stopping reads and rolling back, so that readers that already passed the fence can finish.
 GRACE_S = 0.1
 
 
@@ -49,7 +49,7 @@ class ApplyPump:
         applied: int,
         first: list[bytes],
     ) -> None:
-        """The machine holds everything up to `applied`; with 0, `first` is a snapshot of what it was made with."""
+        """The machine has applied everything up to `applied`. If that is 0, `first` is its initial snapshot."""
         self._edge = edge
         self._lifecycle = lifecycle
         self._machine = machine
@@ -67,8 +67,8 @@ class ApplyPump:
                     self._hash(self._applied)
                 elif not self._do(*work):
                     return
-            except Exception:  # no memory, and nobody gives the batch out again: the machine would miss it
-                logger.exception("committed commands, or answers to them, could not be handed on")
+            except Exception:  # out of memory; the batch is not delivered again, so the member must stop
+                logger.exception("committed commands or their answers could not be passed on")
                 self._fail(Code.MEMORY)
                 return
 
@@ -84,7 +84,7 @@ class ApplyPump:
     # ------------------------------------------------------------------------------------------------------ commands
 
     def _groups(self, entries: Sequence[Entry]) -> Iterator[list[Command]]:
-        """What is applied at once. An entry without a command is the core's own, or one that all members pass over."""
+        """Split entries into batches for `apply`, leaving out the core's own entries and skipped commands."""
         group: list[Command] = []
         for index, term, kind, data in entries:
             if kind != ENTRY_NORMAL or data is None:
@@ -119,7 +119,7 @@ class ApplyPump:
         index = group[0].index
         if len(group) > 1 and not self._machine.dumps:
             logger.error(
-                "member %d: %s raised over one of the commands at index %d to %d",
+                "member %d: %s raised an exception for one of the commands at index %d to %d",
                 self._member,
                 self._machine.name,
                 index,
@@ -131,8 +131,8 @@ class ApplyPump:
         if len(group) > 1:
             self._singly_to = group[-1].index
             logger.warning(
-                "member %d: %s raised over one of the commands at index %d to %d, which are now applied one by one"
-                " (a Refused costs less as an answer)",
+                "member %d: %s raised an exception for one of the commands at index %d to %d, which are now applied "
+                "one by one (returning a Refused is cheaper than raising it)",
                 self._member,
                 self._machine.name,
                 index,
@@ -142,7 +142,8 @@ class ApplyPump:
             self._edge.went_wrong(0)
             return
         logger.error(
-            "member %d: %s raised over the command at index %d; all members pass over it, unless a leader's took it",
+            "member %d: %s raised an exception for the command at index %d; all members skip it, unless a leader "
+            "has already applied it",
             self._member,
             self._machine.name,
             index,
@@ -154,14 +155,16 @@ class ApplyPump:
     # ------------------------------------------------------------------------------------------------------ the state
 
     def _hash(self, index: int) -> None:
-        """Say what state the machine holds, if that is the one at `index` and was not said before."""
+        """Report the machine's state hash for `index`, unless it was already reported."""
         if not self._machine.hashes or index <= self._hashed:
             return
         self._hashed = index
         try:
             said = self._machine.state_hash()
         except BaseException:
-            logger.exception("%s has no hash of its state: members are not compared any more", self._machine.name)
+            logger.exception(
+                "%s.state_hash failed: this member's state is no longer compared with the others", self._machine.name
+            )
             self._machine.hashes = False
             return
         self._edge.hashed(index, int.from_bytes(said[:8], "little"))
@@ -171,7 +174,7 @@ class ApplyPump:
         try:
             pieces = self._machine.snapshot()
         except BaseException:
-            logger.exception("member %d: %s took no snapshot; it is asked again", self._member, self._machine.name)
+            logger.exception("member %d: %s took no snapshot; it will be asked again", self._member, self._machine.name)
         self._edge.dumped(self._applied, pieces)
 
     def _restore(self, index: int, term: int, back: bool) -> bool:
@@ -194,5 +197,5 @@ class ApplyPump:
 
 
 def told(answer: Answer) -> bytes | tuple[bytes] | None:
-    """An answer as the host takes it."""
+    """Convert an answer to the form that the host expects."""
     return (refusal_to_bytes(answer),) if isinstance(answer, Refused) else answer

@@ -1,4 +1,4 @@
-"""Which version of tenure last wrote to a data directory: a line in its file `version`, for people and messages."""
+"""The file `version` in a data directory, which names the version of tenure that last wrote there."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MOST_CHARACTERS = 100
 
 
 def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
-    """Say that this version writes here from now on. Only the directory's owner does.
+    """Record this version in the directory. Only the process that has locked the directory may call this.
 
     Raises:
         StorageError: it could not be made durable.
@@ -28,7 +28,7 @@ def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
 
 
 def written_by(directory: str | os.PathLike[str]) -> str | None:
-    """The version that wrote to this directory last; None: one that did not say so."""
+    """Return the version that last wrote to this directory, or None if it left no record."""
     try:
         with (Path(directory) / FILE_NAME).open(encoding="utf-8") as text:
             return text.read(MOST_CHARACTERS).strip() or None

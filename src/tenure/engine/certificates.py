@@ -1,6 +1,6 @@
-"""When certificates expire, so that operators hear of it weeks before.
+"""Reads the expiry dates of certificates, to warn operators weeks ahead.
 
-Only the dates are read here. Whether a certificate is good is for OpenSSL to say, which has read the same file before.
+Only the dates are read here. OpenSSL has already validated the same file.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def certificate_notices(member_id: int, expiries: Mapping[str, float]) -> tuple[
 
 
 def sentence(path: str, expiry: float, now: float) -> str:
-    """What an operator should know of a certificate that is about to expire, or has."""
+    """The warning for a certificate that has expired or is about to."""
     date = datetime.fromtimestamp(expiry, UTC).date().isoformat()
     if expiry <= now:
         return (
@@ -49,15 +49,15 @@ def sentence(path: str, expiry: float, now: float) -> str:
 
 
 def expiry_of(text: str) -> float | None:
-    """When the first certificate of a PEM text to expire does so, in seconds of Unix time; None without any."""
+    """Return the earliest expiry of the certificates in a PEM text, as Unix time, or None if there are none."""
     try:
         return min((not_after(ssl.PEM_cert_to_DER_cert(one)) for one in certificates(text)), default=None)
-    except (ValueError, IndexError):  # OpenSSL takes more than this; then no notice comes
+    except (ValueError, IndexError):  # OpenSSL accepts more than this parser; such a file gets no notice
         return None
 
 
 def certificates(text: str) -> Iterator[str]:
-    """Each certificate of a PEM text, which may have remarks and keys between them."""
+    """Yield each certificate of a PEM text, skipping comments and keys."""
     at = text.find(BEGIN)
     while at >= 0:
         end = text.index(END, at) + len(END)

@@ -1,4 +1,4 @@
-"""What a cluster is called, and the identity that its members, directories and connections carry for it."""
+"""Maps a cluster's name to the UUID that identifies it in directories and connections."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from tenure.errors import InvalidArgument
 __all__ = ["UNNAMED", "called", "cluster_uuid"]
 
 NAMESPACE = uuid.UUID("6f1b3b5e-54a5-4d52-9c0d-3d1f3a2b7e10")
-said: dict[uuid.UUID, str] = {}  # names that this process was told
+said: dict[uuid.UUID, str] = {}  # the names that this process has seen
 UNNAMED = "tenure"  # the cluster of a store that was opened without a name
 
 
 def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
-    """The identity of a cluster: the UUID itself, as an object, as text or as 16 bytes, or one made of any other name.
+    """Return a cluster's UUID. Accepts a UUID (object, text or 16 bytes), or a name to derive one from.
 
     Raises:
         InvalidArgument: it is none of these, or empty.
@@ -37,6 +37,6 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
 
 
 def called(identity: uuid.UUID) -> str:
-    """What people know a cluster by, as far as its identity tells, or this process was told."""
+    """Return the cluster's name if this process knows it, else its UUID, for messages."""
     cluster_uuid(UNNAMED)
     return f'"{said[identity]}"' if identity in said else str(identity)

@@ -1,4 +1,4 @@
-"""Directories of former versions are converted when their member is opened, before anybody reads them."""
+"""Converts a data directory of an earlier version when its member is opened, before anything reads it."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ BUILT = "upgraded"
 
 
 def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_id: int) -> None:
-    """Make a directory of the first store one of today's, if it is this member's. Others stay as they are.
+    """Convert the directory if it has the first release's format and belongs to this member.
 
     Raises:
-        StorageError: and its kinds: it cannot be converted. Nothing was changed.
+        StorageError: the directory cannot be converted. Nothing was changed.
     """
     if not (Path(directory) / BUILT).exists() and not is_former(directory):
         return
@@ -36,12 +36,12 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
 
 
 def is_fresh(directory: Path) -> bool:
-    """Whether no member was ever here, not even one whose conversion was cut off."""
+    """Whether the directory holds no member, not even a partly converted one."""
     return not any((directory / name / "identity").exists() for name in (".", BUILT))
 
 
 def is_former(directory: str | os.PathLike[str]) -> bool:
-    """Whether a former version wrote it. What is damaged, or newer, is for others to refuse."""
+    """Whether the directory has an older format. Damage and newer formats are reported elsewhere."""
     try:
         identity_of(directory)
     except OlderFormat:

@@ -1,11 +1,11 @@
-"""What a member proves who it is with: the secret that members share, certificates, and the files they stand in.
+"""Loads a member's credentials from their files: the shared secret and the certificates.
 
-A secret file has one secret a line; lines that begin with `#` are remarks. The first secret is shown to other members,
-all of them are accepted, so that a new one can take an old one's place while the group runs. What travels is never the
-secret: a name and a key are derived from it.
+A secret file has one secret per line, and lines that begin with `#` are comments. A member presents the first secret
+and accepts all of them, so secrets can be rotated while the group runs. The secret itself is never sent: an identity
+and a key are derived from it.
 
-Files are read again when they change (`Credentials.renewed`). What cannot be used then is logged, and what was read
-before stays in force.
+Files are reloaded when they change (`Credentials.renewed`). If the new contents are unusable, the error is logged and
+the previous credentials stay in use.
 """
 
 from __future__ import annotations
@@ -40,20 +40,20 @@ __all__ = ["Credentials", "new_secret", "read_private", "read_secrets"]
 logger = logging.getLogger("tenure.engine")
 
 SECRET_BYTES = 32
-LEAST_CHARACTERS = 32  # nobody who has recorded a handshake may find the secret by trying
+LEAST_CHARACTERS = 32  # long enough that a recorded handshake does not allow guessing the secret
 MOST_FILE_BYTES = 64 << 10
 LOOK_S = 1.0
 REMEDY = "make one with `tenure secret`"
-BYTE_ORDER_MARK = "\ufeff"  # some editors begin a file with it; it is no part of what the file says
+BYTE_ORDER_MARK = "\ufeff"  # some editors start a file with it
 
 
 def new_secret() -> str:
-    """A new secret, as it stands in a file."""
+    """Generate a secret in the form used in a secret file."""
     return secrets.token_hex(SECRET_BYTES)
 
 
 def read_private(path: str | os.PathLike[str], field: str) -> str:
-    """The text of a file that only its owner, and at most a group of the owner's choice, may read.
+    """Read a text file that must be accessible only to its owner and group.
 
     Raises:
         CredentialsError: it cannot be read, or every user may read it.
@@ -76,7 +76,7 @@ def read_marked(path: str | os.PathLike[str], field: str) -> str:
         ) from None
     if mode & (stat.S_IROTH | stat.S_IWOTH):
         raise CredentialsError(
-            f"{field}: everybody on this machine may read {path}: chmod 600 {path}", path=str(path), field=field
+            f"{field}: every user of this machine may read {path}: chmod 600 {path}", path=str(path), field=field
         )
     if len(content) > MOST_FILE_BYTES:
         raise CredentialsError(f"{field}: {path} is too large", path=str(path), field=field)
@@ -92,10 +92,10 @@ def text_of(path: str) -> str:
 
 
 def read_secrets(path: str | os.PathLike[str]) -> list[str]:
-    """The secrets in a file, the one to show first.
+    """Return the secrets in a file. The first is the one that this member presents.
 
     Raises:
-        CredentialsError: the file cannot be read, every user may read it, or it holds no secret that protects anything.
+        CredentialsError: the file cannot be read, every user may read it, or it holds no usable secret.
     """
     text = read_marked(path, "secret_file")
     lines = [line.strip() for line in text.removeprefix(BYTE_ORDER_MARK).splitlines()]
@@ -110,13 +110,13 @@ def read_secrets(path: str | os.PathLike[str]) -> list[str]:
     if why is not None:
         raise CredentialsError(f"secret_file: {path} {why}", path=str(path), field="secret_file")
     if text.startswith(BYTE_ORDER_MARK + found[0]) and len(found) < MAX_SECRETS:
-        # Earlier versions took the mark for a part of the secret: members of theirs still show it, and want to see it.
+        # Earlier versions treat the byte-order mark as part of the secret, so accept that form too.
         found.append(BYTE_ORDER_MARK + found[0])
     return found
 
 
 def derived(secret: str) -> tuple[bytes, bytes]:
-    """The name of a secret, which tells nothing of it, and the key that members use."""
+    """Derive a secret's public identity, which reveals nothing about it, and its key."""
 
     def derive(purpose: bytes) -> bytes:
         return hmac.digest(secret.encode(), purpose, hashlib.sha256)
@@ -125,7 +125,7 @@ def derived(secret: str) -> tuple[bytes, bytes]:
 
 
 class Credentials:
-    """The credentials of one member, as its files have them now. One thread at a time."""
+    """The current credentials of one member. Not thread-safe."""
 
     def __init__(self, config: Config) -> None:
         """Read every file that `config` names.
@@ -175,11 +175,11 @@ class Credentials:
 
     @property
     def can_change(self) -> bool:
-        """Whether there are files at all."""
+        """Whether there are any files to watch."""
         return bool(self._files)
 
     def follow(self, core: HostCore, lifecycle: Lifecycle) -> None:
-        """Hand on what changes until the engine closes. The body of a thread."""
+        """Thread body: pass changed credentials to the host until the engine closes."""
         due = False
         while not lifecycle.rest(LOOK_S):
             due = self.renewed() or due
@@ -187,19 +187,19 @@ class Credentials:
                 due = not core.set_credentials(self.members, self.clients)
 
     def renewed(self) -> bool:
-        """Whether files have changed, and what they hold now can be used. Never raises for what it finds in them."""
+        """Reload changed files. Returns whether there are new credentials; bad contents are logged, not raised."""
         stamps = self._look()
         if stamps == self._stamps:
             return False
         try:
             self._read()
         except CredentialsError as error:
-            # Perhaps one of two files is written already: it is trouble if the next look finds the same.
+            # The second file of a pair may not be written yet, so log only if the next check fails the same way.
             if str(error) != self._trouble:
                 self._trouble, self._told = str(error), False
             elif not self._told:
                 self._told = True
-                logger.error("%s; what was read before stays in force", error)
+                logger.error("%s; the previous credentials stay in use", error)
             return False
         self._stamps = stamps
         self._trouble = ""

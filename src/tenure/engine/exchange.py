@@ -1,13 +1,13 @@
-"""New files take the place of old ones in a data directory. A crash leaves one or the other, or neither opens.
+"""Replaces the files of a data directory with new ones. A crash never leaves a mix that can be opened.
 
 The new files are built in a folder below the directory. The old ones are kept in another:
 
-    BUILT/ is being built      the directory is the old one; the next attempt begins anew
+    BUILT/ is being built      the directory is the old one; the next attempt starts over
     BUILT/complete             everything in it is durable; the old files move out, the identity first
     BUILT/moved                no old file is left; the new ones move in, the identity last
-    no BUILT/identity          done, but for what is swept up
+    no BUILT/identity          done, except for the cleanup
 
-Without an identity beside other files a directory is refused by every other opener, until this exchange is completed.
+A directory that has files but no identity cannot be opened until the exchange is completed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ STAY = ("lock", COMPLETE, MOVED)
 
 
 def pending(folder: Path, built: str) -> bool:
-    """Whether an exchange was cut off where only its continuation makes a whole directory again."""
+    """Whether an interrupted exchange must be finished before the directory can be used."""
     new = folder / built
     if (new / MOVED).exists():
         return (new / IDENTITY).exists()
@@ -38,7 +38,7 @@ def pending(folder: Path, built: str) -> bool:
 
 
 def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None:
-    """Say that the new files are whole. The old ones will be kept in `kept`, or in the next free name like it.
+    """Mark the new files as complete. The old ones will go to `kept`, numbered if that name is taken.
 
     Raises:
         StorageError: it could not be made durable.
@@ -52,7 +52,7 @@ def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None
 
 
 def told(folder: Path, built: str) -> dict[str, Any]:
-    """What `complete` was told, and under "kept" the folder of the old files."""
+    """Return the `about` passed to `complete`, plus the folder of the old files under "kept"."""
     new = folder / built
     marker = new / MOVED if (new / MOVED).exists() else new / COMPLETE
     found: dict[str, Any] = json.loads(marker.read_text(encoding="utf-8"))
@@ -60,9 +60,9 @@ def told(folder: Path, built: str) -> dict[str, Any]:
 
 
 def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: True) -> dict[str, Any]:
-    """Let the new files take the place of the old ones, of which those that `goes` names go. The caller holds the lock.
+    """Move out the old files that `goes` selects, and move the new files in. The caller holds the lock.
 
-    Returns what `told` does.
+    Returns the same as `told`.
     """
     new = folder / built
     about = told(folder, built)

@@ -1,6 +1,6 @@
-"""What a `NativeEngine` offered beside the protocols in the first release, for programs that call it.
+"""Methods that `NativeEngine` had in the first release, kept for programs that still call them.
 
-Its calls for asyncio used it then. Today those, and the engine's own, go through `Submissions`, to which this leads.
+tenure itself uses `Submissions`, to which these methods delegate.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ __all__ = ["EarlierCalls"]
 
 
 class EarlierCalls:
-    """What `Submissions` says each of them is."""
+    """Delegates each method to `Submissions`."""
 
     _calls: Submissions
 
     @property
     def attempt_s(self) -> float:
-        """How long a quorum read waits before it is put anew."""
+        """How long a quorum read waits before it is sent again."""
         return self._calls.attempt_s
 
     @property
     def retry_s(self) -> float:
-        """How long to wait before asking again what was refused for now."""
+        """How long to wait before retrying after a temporary refusal."""
         return self._calls.retry_s
 
     def check(self) -> None:
-        """Pass while the engine may be used; raises `Closed` or `ForkedProcess`."""
+        """Raise `Closed` or `ForkedProcess` if the engine cannot be used."""
         self._calls.check()
 
     def command(self, data: bytes | bytearray | memoryview) -> bytes:
-        """`data` as a command: bytes, not empty."""
+        """Convert `data` to bytes and check that it is not empty."""
         return self._calls.command(data)
 
     def limit_s(self, timeout_s: float | None) -> float:
@@ -44,7 +44,7 @@ class EarlierCalls:
         return self._calls.limit_s(timeout_s)
 
     def member(self, target: int | None) -> int:
-        """The target of a hand-over as the core takes it."""
+        """Convert the target of a leadership transfer to the core's form."""
         return self._calls.member(target)
 
     def error(self, call: Call, code: int, leader: int = 0, *, size_bytes: int = 0) -> TenureError:
@@ -52,11 +52,11 @@ class EarlierCalls:
         return self._calls.error(call, code, leader, size_bytes=size_bytes)
 
     def verify(self, outcome: Outcome) -> None:
-        """Judge a confirmed read: the answer came while this member led; else raises `NotLeader`."""
+        """Raise `NotLeader` unless this member led when the read was confirmed."""
         self._calls.verify(outcome)
 
     def successor(self, term: int, target: int | None) -> int | None:
-        """Who leads after a hand-over in `term`; None while nobody is known to."""
+        """Return the leader after a transfer that began in `term`, or None while it is unknown."""
         return self._calls.successor(term, target)
 
     def post(self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int) -> Claim:

@@ -1,12 +1,11 @@
-"""An engine under gevent: its threads stay threads of the system, and a greenlet that waits leaves the others running.
+"""gevent support: an engine keeps real OS threads, and a greenlet that waits for it lets the others run.
 
-`gevent.monkey.patch_all()` makes greenlets of the threads of `threading`, which take turns in one thread of the system.
-An engine's own threads wait inside compiled code, so as greenlets they would stop everybody for good. Here they are
-started by what `_thread` was before the patch, and a call that waits for the host hands over to the hub: each hub has a
-completion inbox with one readable descriptor, as an event loop of asyncio has. Reads that the lease covers never wait,
-and go their usual way.
+`gevent.monkey.patch_all()` turns the threads of `threading` into greenlets that share one OS thread. An engine's
+threads block inside compiled code, so as greenlets they would hang the process. They are therefore started with the
+unpatched `_thread`. A call that waits for the host yields to the hub: like an asyncio loop, each hub has a completion
+inbox with one descriptor. Reads under the lease never wait and need no special handling.
 
-Whether the process is patched is asked when an engine is opened. eventlet is refused there, in a sentence.
+Patching is detected when an engine is opened. eventlet is refused with an explanation.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ Core = TypeVar("Core", bound="GroupCore")
 
 
 class Thread(Protocol):
-    """What an engine asks of a thread."""
+    """The part of `threading.Thread` that an engine uses."""
 
     name: str
 
@@ -50,13 +49,13 @@ class Thread(Protocol):
 
 
 def gevent_monkey() -> Any:
-    """The module that patched this process; None when it did not."""
+    """Return `gevent.monkey` if it has patched this process, else None."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey if monkey is not None and monkey.is_anything_patched() else None
 
 
 def new_thread(name: str, body: Callable[[], None]) -> Thread:
-    """A thread of the system, still to be started, that nobody waits for at exit."""
+    """Create an OS-level daemon thread, without starting it."""
     monkey = gevent_monkey()
     if monkey is None:
         return threading.Thread(target=body, name=name, daemon=True)
@@ -64,7 +63,7 @@ def new_thread(name: str, body: Callable[[], None]) -> Thread:
 
 
 class SystemThread:
-    """A thread made by the interpreter itself, where `threading` makes greenlets."""
+    """An OS thread, for processes in which `threading` creates greenlets."""
 
     def __init__(self, name: str, body: Callable[[], None], begin: Callable[..., int]) -> None:
         self.name = name
@@ -72,10 +71,10 @@ class SystemThread:
         self._body = body
         self._begin = begin
         self._began = False
-        self._ended = threading.Event()  # gevent's, which other threads of the system may set
+        self._ended = threading.Event()  # gevent's Event, which other OS threads may set
 
     def start(self) -> None:
-        """As that of `threading.Thread`."""
+        """See `threading.Thread`."""
         self._begin(self._run, ())
         self._began = True
 
@@ -84,21 +83,21 @@ class SystemThread:
         try:
             self._body()
         except Exception:
-            logger.exception("thread %s has ended by an error", self.name)
+            logger.exception("thread %s failed", self.name)
         finally:
             self._ended.set()
 
     def join(self, timeout: float | None = None) -> None:
-        """As that of `threading.Thread`."""
+        """See `threading.Thread`."""
         self._ended.wait(timeout)
 
     def is_alive(self) -> bool:
-        """As that of `threading.Thread`."""
+        """See `threading.Thread`."""
         return self._began and not self._ended.is_set()
 
 
 def check_threads() -> None:
-    """Pass where an engine can have threads.
+    """Check that an engine can start real threads.
 
     Raises:
         InvalidArgument: eventlet has replaced them.
@@ -112,12 +111,12 @@ def check_threads() -> None:
 
 def suited(core: Core) -> Core:
     """`core`, or under gevent one whose waiting calls let other greenlets run."""
-    # It has all that an engine asks for.
+    # `PatchedCore` forwards every attribute that an engine uses.
     return core if gevent_monkey() is None else cast("Core", PatchedCore(core))
 
 
 class PatchedCore:
-    """A core for greenlets: a caller that waits does so in the hub of its thread."""
+    """Wraps a core so that callers wait in their thread's gevent hub."""
 
     def __init__(self, core: GroupCore) -> None:
         self._core = core
@@ -137,14 +136,14 @@ class PatchedCore:
         return inbox.call(self._core, kind, data, argument, deadline_ns)
 
     def read(self, limit_ns: int) -> int:
-        """As `GroupCore.read`: in vain, and nothing spent, so that `call` is asked."""
+        """Always miss the blocking fast path of `GroupCore.read`, so that the caller uses `call`."""
         return 0
 
 
 class HubInbox:
-    """The completions of one hub, and the greenlets that wait for them. Greenlets of that hub alone call anything here.
+    """The completions of one hub and the greenlets that wait for them. Use only from that hub.
 
-    The hub watches the descriptor only while somebody waits, so that nothing is left to end with the engine.
+    The hub watches the descriptor only while a call is pending, so closing the engine needs no cleanup here.
     """
 
     def __init__(self, hub: Any) -> None:
@@ -168,7 +167,7 @@ class HubInbox:
         except BaseException:
             self._forget(tag)
             raise
-        # Given up or not, the entry stays until the completion comes: that is what bounds the inbox.
+        # The entry stays until its completion arrives, even if the caller gives up. That bounds the inbox.
         left_s = None if deadline_ns < 0 else max(0.0, (deadline_ns - time.monotonic_ns()) / 1e9)
         outcome: Outcome | None = None
         try:

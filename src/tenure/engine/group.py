@@ -1,12 +1,12 @@
-"""`GroupEngine`: one group's member on this host, whatever else lives there.
+"""`GroupEngine`: this host's member of one group.
 
-Arguments become submissions here, and outcomes results or typed errors; everything that waits, waits without the GIL,
-and everything that is decided is decided below. Any thread may call anything at any time, also while another closes.
-After the end of the host every call raises `Closed`, `try_lease_read` answers None, and the properties keep answering.
-In a forked child every call raises `ForkedProcess`; `close` does nothing there.
+It turns arguments into submissions, and outcomes into results or typed errors. The compiled host makes all decisions,
+and all waiting happens without the GIL. Any thread may call any method, even while another thread closes the engine.
+Once the host has stopped, calls raise `Closed`, `try_lease_read` returns None, and the properties still work. In a
+forked child, calls raise `ForkedProcess` and `close` does nothing.
 
-A time limit that passes while a leader has a command raises `OutcomeUnknown`, never a timeout: it may still take
-effect. Ctrl-C ends the wait, not what has begun.
+If the timeout passes after a leader has received a command, the call raises `OutcomeUnknown`, because the command may
+still take effect. Ctrl-C ends the wait but does not cancel a command that has started.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ __all__ = ["GroupEngine", "without_owning"]
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
 
-# What `status` shows as fields of its own; the rest of the host's numbers are its counters.
+# The gauges that `Status` has as fields. All others go into `Status.counters`.
 NAMED_GAUGES = frozenset(
     {"term", "leader", "transferee", "role", "failed", "commit_index", "applied_index", "first_index", "last_index"}
     | {"member_id"}
@@ -65,10 +65,10 @@ class GroupEngine:
 
     Attributes:
         aio: the same calls for asyncio.
-        lease_read: `lease_read(*, timeout=None)`, compiled: by the lease where it holds, else by `linearizable_read`,
-            whose errors it raises; returns the applied index.
-        try_lease_read: the compiled fence itself: the applied index if the lease covers this instant, else None. Never
-            blocks and never raises; one answer serves the call that it was made for and none that begins later.
+        lease_read: `lease_read(*, timeout=None)` fences a read and returns the applied index. It uses the lease if that
+            is valid. Otherwise it calls `linearizable_read` and raises the same errors.
+        try_lease_read: returns the applied index if the lease is valid now, else None. It never blocks or raises. The
+            result does not cover requests that begin after the call.
     """
 
     aio: AsyncEngine
@@ -87,7 +87,7 @@ class GroupEngine:
         addresses: Mapping[int, str],
         keeps: object = None,
     ) -> None:
-        """`addresses` are where members are reached, as of now; `keeps` is held as long as this is."""
+        """`addresses` is the live map of member addresses. This object keeps `keeps` alive."""
         self._core = core
         self._state_machine = state_machine
         self._calls = calls
@@ -115,29 +115,28 @@ class GroupEngine:
         repeatable: bool = False,
         once: bool = False,
     ) -> ProposalResult:
-        """Replicate a command and return once it was applied here.
+        """Replicate a command and return once this member has applied it.
 
-        On a member that does not lead it is passed on to the leader. While nobody leads it waits, and so does one that
-        was refused because its leader leads no more. It is never carried out twice.
+        A follower forwards the command to the leader. If there is no leader, or a former leader refuses it, the command
+        waits for the next one. It is never executed twice.
 
         Args:
             data: the command, at least one byte.
             timeout: seconds; None: the engine's `call_timeout_s`.
-            forward: False: only if this member leads.
-            repeatable: the state machine carries it out once however often it comes, so it is sent again where an
-                answer was lost, until its outcome is known.
-            once: the same for any request to the native store: where it leaves this process it gets a number, by which
-                the store knows it again.
+            forward: if False, raise `NotLeader` instead of forwarding.
+            repeatable: the state machine deduplicates the command, so it may be resent until its outcome is known.
+            once: the same for any request to the built-in store, which deduplicates it by a number that it gets when it
+                is forwarded.
 
         Raises:
-            NotLeader: with `forward=False`, this member does not lead; the error names who does.
+            NotLeader: with `forward=False`, this member does not lead; the error names the leader.
             Overloaded: too much is under way; nothing was submitted.
             ProposalRefused: with `forward=False`, leadership is being handed over; nothing was submitted.
             TooLarge: a command must fit in one message.
-            OutcomeUnknown: a leader had it, but its outcome was not learnt before the deadline, or before the end of
-                this member or of the leader.
-            Refused: the state machine does not want the command.
-            CommandFailed: the state machine raised an exception over it; no member applies it.
+            OutcomeUnknown: a leader received it, but the deadline passed, or this member or the leader stopped, before
+                the outcome was known.
+            Refused: the state machine rejected the command.
+            CommandFailed: the state machine raised an exception for it; no member applies it.
             MemberFailed: the member has stopped for good.
             Timeout: no leader took it before the deadline; it never takes effect.
         """
@@ -155,23 +154,23 @@ class GroupEngine:
     def linearizable_read(self, *, timeout: float | None = None) -> int:
         """Confirm with a quorum and wait until this member has applied what was confirmed; returns the applied index.
 
-        What the calling thread then reads from this member's state machine is linearizable. A follower asks the leader.
-        While there is none, or it changes, the question is put again, under a new id, until the time limit.
+        Reads from this member's state machine that follow the call are linearizable. A follower asks the leader. If
+        there is no leader or it changes, the request is retried under a new id until the timeout.
 
         Raises:
             Timeout: no quorum confirmed in time.
             Overloaded: too many reads are waiting.
             MemberFailed: the member has stopped for good.
         """
-        # Usual calls cost one crossing; what is not confirmed at once goes the long way, with what is left of its time.
+        # The fast path is one compiled call. If it fails, the slow path gets the remaining time.
         index = self._core.read(self._first_attempt_ns) if timeout is None else 0
         return index if index > 0 else self._read(timeout, spent_ns=-index)[1]
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
-        """Return if this member led, by the word of a quorum, at some instant of the call.
+        """Confirm with a quorum that this member led at some instant during the call.
 
         Raises:
-            NotLeader: it did not; the error names who does, where known.
+            NotLeader: it did not; the error names the leader, if known.
             Timeout: no quorum answered in time.
         """
         self._calls.verify(self._read(timeout))
@@ -191,7 +190,7 @@ class GroupEngine:
                 outcome = self._calls.call(
                     Call.READ, READ, None, 0, attempt_end_ns if deadline_ns < 0 else min(deadline_ns, attempt_end_ns)
                 )
-            except Timeout as late:  # a question that a dead leader took along
+            except Timeout as late:  # the leader may have died with the request
                 error = late
                 continue
             if outcome[0] == OK:
@@ -204,13 +203,13 @@ class GroupEngine:
     # -------------------------------------------------------------------------------------------------- leadership
 
     def transfer_leadership(self, target: int | None = None, *, timeout: float | None = None) -> int:
-        """Hand leadership to `target`, or to the most suitable member, and return who leads afterwards.
+        """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
 
         Raises:
             NotLeader: this member does not lead.
             InvalidArgument: the target is not another voter.
             ProposalRefused: the target did not take over, or another hand-over is under way.
-            Timeout: nobody has taken over in time, as far as this member knows.
+            Timeout: no member has taken over in time, as far as this member knows.
         """
         deadline_ns = self._calls.deadline_ns(timeout)
         kind = STEP_DOWN if target is None else TRANSFER
@@ -219,7 +218,7 @@ class GroupEngine:
             raise self._calls.error(Call.CONTROL, code, leader)
         while (successor := self._calls.successor(term, target)) is None:
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout("nobody has taken over in time, as far as this member knows")
+                raise Timeout("no member has taken over in time, as far as this member knows")
             self._calls.pause(deadline_ns)
         return successor
 
@@ -240,20 +239,20 @@ class GroupEngine:
             self._calls.pause(deadline_ns)
 
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:
-        """Have `fn` called after each loss of leadership, whatever its cause, the end of the engine included.
+        """Call `fn` after each loss of leadership, including when the engine closes.
 
-        Callbacks run one after the other on the engine's own thread, in order of registration; what one raises is
-        logged. The lease was withdrawn before. Returns what takes `fn` back; it may be called more than once, does
-        not wait for a call of `fn` that is under way, and works after `close`.
+        Callbacks run on the engine's own thread in order of registration, after the lease is withdrawn. Their
+        exceptions are logged. Returns a function that unregisters `fn`. That function may be called repeatedly and
+        after `close`, and does not wait for a running call of `fn`.
 
-        A `Lease` is no callback: compiled code withdraws it, with the member's own lease and in the very step that
-        ends the leadership, before anybody can hear of it; also at once, unless this member leads. The failure of the
-        member and the end of the engine close it for good. It is for its owner to extend it only on the strength of
-        what reached a quorum in the term that this member leads, with a generation sampled before that began.
+        If `fn` is a `Lease`, it is not called. Compiled code withdraws it together with the member's own lease, before
+        the loss of leadership becomes visible. It is withdrawn at once if this member does not lead, and closed
+        permanently when the member fails or the engine closes. Its owner may extend it only after reaching a quorum in
+        the term that this member leads, using a generation sampled beforehand.
 
         Raises:
             Closed: the engine is closed.
-            MemoryError: there is no room for one more.
+            MemoryError: the registration could not be allocated.
         """
         self._calls.check()
         return self._depend(fn) if isinstance(fn, Lease) else self._events.register(fn)
@@ -261,7 +260,7 @@ class GroupEngine:
     def _depend(self, lease: Lease) -> Callable[[], None]:
         code = self._core.add_dependent(lease)
         if code == Code.MEMORY:
-            raise MemoryError("no memory for one more lease that depends on the leadership")
+            raise MemoryError("out of memory while registering a lease")
         if code != OK:  # this member will not lead again
             lease.close()
             self._calls.check()
@@ -269,7 +268,7 @@ class GroupEngine:
         registered = [lease]
 
         def take_back() -> None:
-            with contextlib.suppress(IndexError):  # it was taken back already
+            with contextlib.suppress(IndexError):  # already unregistered
                 self._core.drop_dependent(registered.pop())
 
         return take_back
@@ -278,17 +277,17 @@ class GroupEngine:
 
     @property
     def member_id(self) -> int:
-        """This member. A group gives a member that lost its disk another id than its settings do."""
+        """This member's id. After a lost disk, the group assigns an id that differs from the configured one."""
         return self._core.member_id
 
     @property
     def state_machine(self) -> StateMachine | NativeMachine:
-        """What this member applies commands to; read from it after a fence."""
+        """The state machine that this member applies commands to. Read from it after a fence."""
         return self._state_machine
 
     @property
     def state(self) -> State:
-        """What this member is doing; never raises."""
+        """This member's role, or whether it has failed or is closed. Never raises."""
         if self._lifecycle.closing.is_set() or self._lifecycle.forked:
             return State.CLOSED
         gauges = self._core.gauges()
@@ -296,12 +295,12 @@ class GroupEngine:
 
     @property
     def leader(self) -> int | None:
-        """The member that this one takes for the leader; a hint, never a proof."""
+        """The id of the presumed leader. This is only a hint."""
         return self._calls.leader
 
     @property
     def lease_duration_ns(self) -> int:
-        """How long one confirmation by a quorum is worth, in nanoseconds; 0 with `reads="read_index"`."""
+        """The lease that one quorum confirmation grants, in nanoseconds; 0 with `reads="read_index"`."""
         return self._lease_duration_ns
 
     @property
@@ -311,12 +310,12 @@ class GroupEngine:
 
     @property
     def last_quorum_ack_ns(self) -> int:
-        """An instant of the lease clock, not after the sending of what a quorum last answered; 0 without a lease."""
+        """A lower bound on when the message last acknowledged by a quorum was sent (lease clock); 0 without a lease."""
         expiry_ns = self._core.lease.expiry_ns
         return max(0, expiry_ns - self._lease_duration_ns) if 0 < now_ns() < expiry_ns else 0
 
     def status(self) -> Status:
-        """The member's numbers, without asking anybody."""
+        """Return this member's status, without contacting other members."""
         self._calls.check()
         gauges = self._core.gauges()
         leader = gauges["leader"] or None
@@ -342,11 +341,11 @@ class GroupEngine:
         return self._core.history()
 
     def _notices(self) -> tuple[Notice, ...]:
-        """What stands in the way of the host is told by its own group's member."""
+        """Only the member of the host's first group reports notices."""
         return ()
 
     def configuration(self) -> Membership:
-        """Who belongs to the group, as this member has applied it, without asking anybody.
+        """Return the membership that this member has applied, without contacting other members.
 
         Raises:
             Timeout: the host's loop did not answer within the engine's `call_timeout_s`.
@@ -355,11 +354,11 @@ class GroupEngine:
         found = self._core.members(self._calls.deadline_ns(None))
         if found is None:
             self._calls.check()
-            raise Timeout("the host did not say in time who belongs to the group")
+            raise Timeout("the host did not report the group's members in time")
         return membership_of(found, self._addresses, self.leader)
 
     def take_snapshot(self, *, timeout: float | None = None) -> int:
-        """Take a snapshot of this member's state now; returns the index that a durable one covers.
+        """Take a snapshot of this member's state now. Returns the last index that a durable snapshot covers.
 
         Raises:
             InvalidArgument: this state machine takes no snapshots, or they are switched off.
@@ -370,7 +369,7 @@ class GroupEngine:
         if code != OK:
             raise self._calls.error(Call.CONTROL, code, leader)
         if index == 0:
-            raise InvalidArgument("there is nothing that a snapshot could be taken of", field="state_machine")
+            raise InvalidArgument("there is nothing to take a snapshot of", field="state_machine")
         while (covered := self._core.gauges()["snapshot_index"]) < index:
             if 0 <= deadline_ns <= time.monotonic_ns():
                 raise Timeout("the snapshot is not durable yet")
@@ -378,18 +377,18 @@ class GroupEngine:
         return covered
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Stop: take nothing more, hand leadership over, finish what was accepted, sync, end every thread.
+        """Stop the member: refuse new calls, hand over leadership, finish accepted calls, sync, and end all threads.
 
-        May be repeated, and called from several threads: all return at the same end. Ctrl-C makes it come at once.
-        Called from a callback or from the state machine it only starts the end, which waits for them.
+        May be called repeatedly and from several threads; all calls wait for the same shutdown. Ctrl-C forces an
+        immediate stop. From a callback or the state machine, it only starts the shutdown and does not wait.
 
         Args:
-            graceful: False: at once; what is under way ends as `OutcomeUnknown`.
-            timeout: seconds of grace, after which the end comes at once; None: the engine's `shutdown_timeout_s`.
+            graceful: if False, stop immediately. Writes in progress raise `OutcomeUnknown`.
+            timeout: seconds until the stop is forced. None: the engine's `shutdown_timeout_s`.
 
         Raises:
-            Timeout: the disk or the state machine does not answer, so the end is still to come.
-            InvalidArgument: the time limit is not a number; nothing ends.
+            Timeout: the disk or the state machine does not respond, so the member has not stopped yet.
+            InvalidArgument: the time limit is not a number; the member keeps running.
         """
         self._lifecycle.close(graceful=graceful, timeout=timeout)
 
@@ -398,7 +397,7 @@ class GroupEngine:
 
 
 def without_owning(method: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
-    """`method`, without keeping its object alive: who forgets an engine wants it closed."""
+    """Wrap `method` without keeping its object alive, so that an unreferenced engine gets closed."""
     found = weakref.WeakMethod(method)
 
     def call(*arguments: Arguments.args, **named: Arguments.kwargs) -> Result:

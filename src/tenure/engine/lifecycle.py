@@ -1,12 +1,11 @@
-"""The one end of an engine, however many ask for it.
+"""Shuts an engine down exactly once, however many callers close it.
 
-The first `close` starts a thread that stops the host; everybody who closes waits for that same end, each no longer
-than it wants to. A caller whose time is up, Ctrl-C, or a call without grace makes the end come at once. What is
-still open when the interpreter exits is closed then, all engines together; an engine that was merely forgotten is
-closed in the background.
+The first `close` starts a thread that stops the host. Every caller waits for that thread, up to its own timeout. An
+expired timeout, Ctrl-C or `graceful=False` forces an immediate stop. Engines that are open at interpreter exit are
+closed in parallel. An engine that is garbage-collected is closed in the background.
 
-A `Lifecycle` knows the host but not the engine, so the threads that hold it do not keep a forgotten engine alive. In
-a forked child it does nothing at all: the threads are not there, and the sockets and the log belong to the parent.
+A `Lifecycle` refers to the host but not to the engine, so the threads that hold it do not keep the engine alive. In a
+forked child it does nothing: the threads are gone, and the sockets and the log belong to the parent.
 """
 
 from __future__ import annotations
@@ -35,22 +34,22 @@ __all__ = ["LAST_CALL_S", "Lifecycle"]
 
 logger = logging.getLogger("tenure.engine")
 
-LAST_CALL_S = 2.0  # after the order to stop at once: what a disk that still answers needs, and more
+LAST_CALL_S = 2.0  # the wait after a forced stop; ample for a working disk
 PUMP_STOP_S = 1.0
 LONGEST_REST_S = 0.1
 THREAD_BEGINS_S = 0.5
-LONGEST_S = 1e6  # what the waiting calls of the standard library take, and as good as no limit
+LONGEST_S = 1e6  # practically unlimited, but still accepted by the standard library's waits
 
-# Weak: nothing stays of one that was never started, for Ctrl-C came first; its engine and its threads hold any other.
+# Weak, so that a lifecycle whose start Ctrl-C interrupted disappears. Running ones are held by their threads.
 open_ones: weakref.WeakSet[Lifecycle] = weakref.WeakSet()
 open_ones_lock = threading.Lock()
 
 
 class Flag:
-    """A `threading.Event` that a signal handler may use while its thread stands in the middle of another use."""
+    """Like `threading.Event`, but safe to use from a signal handler that interrupts another use."""
 
     def __init__(self) -> None:
-        self._changed = threading.Condition()  # reentrant, where that of an Event is not
+        self._changed = threading.Condition()  # reentrant, unlike the lock of an Event
         self._set = False
 
     def is_set(self) -> bool:
@@ -58,27 +57,26 @@ class Flag:
         return self._set
 
     def set(self) -> None:
-        """Set it for good, and wake everybody."""
+        """Set the flag permanently and wake all waiters."""
         with self._changed:
             self._set = True
             self._changed.notify_all()
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it is set; whether it is."""
+        """Wait until the flag is set. Returns whether it is."""
         with self._changed:
             return self._changed.wait_for(self.is_set, timeout)
 
 
 def new_flag() -> Flag | threading.Event:
-    """A flag between threads of the system; gevent's own where one of them runs greenlets."""
+    """Create a flag that works between OS threads, also under gevent."""
     return Flag() if gevent_monkey() is None else threading.Event()
 
 
 class Lifecycle:
-    """Open, closing, closed. Any thread may call anything, and a signal handler in the middle of any of it.
+    """Tracks whether an engine is open, closing or closed. Safe from any thread and from signal handlers.
 
-    So nothing here holds a lock that the thread which ends the host would need: who comes first is who takes the only
-    item out of a list.
+    No method holds a lock that the shutdown needs. The thread that pops the only item of `_turn` runs the shutdown.
     """
 
     def __init__(self, core: HostCore, shutdown_timeout_s: float) -> None:
@@ -89,7 +87,7 @@ class Lifecycle:
         self._at_end: collections.deque[Callable[[], None]] = collections.deque()
         self._drained: Callable[[], bool] | None = None
         self._ended = new_flag()
-        self._limit_s: dict[str, float] = {}  # of who closed first
+        self._limit_s: dict[str, float] = {}  # set by the first caller of `begin`
         self._at_once = False
         self._turn: list[None] = [None]  # taken by the thread that ends the host
         self._tasks_due = False
@@ -105,15 +103,15 @@ class Lifecycle:
 
     @property
     def ended(self) -> bool:
-        """Whether everything is over."""
+        """Whether the shutdown is complete."""
         return self._ended.is_set()
 
     def check(self) -> None:
-        """Pass while the engine may be used.
+        """Check that the engine can be used.
 
         Raises:
-            ForkedProcess: not in this process.
-            Closed: no longer.
+            ForkedProcess: this is a forked child.
+            Closed: the engine is closing or closed.
         """
         if os.getpid() != self._pid:
             raise ForkedProcess(
@@ -130,9 +128,9 @@ class Lifecycle:
         thread.start()
 
     def rest(self, seconds: float) -> bool:
-        """Wait on a thread of the engine's own, less if the engine closes; whether it does.
+        """Sleep on an engine thread, waking early if the engine closes. Returns whether it is closing.
 
-        gevent's flags are for greenlets: another thread that waits at one where a greenlet waits is refused.
+        Under gevent this polls, because an OS thread may not wait on a flag that a greenlet waits on.
         """
         monkey = gevent_monkey()
         if monkey is None:
@@ -144,22 +142,22 @@ class Lifecycle:
         return self.closing.is_set()
 
     def before_stop(self, drained: Callable[[], bool]) -> None:
-        """Let a graceful end wait, within its limit, until `drained` says True."""
+        """Make a graceful shutdown wait, within its timeout, until `drained` returns True."""
         self._drained = drained
 
     def grace_s(self, timeout_s: float | None) -> float:
-        """How long an end may take before it is made to come at once."""
+        """Return how long a shutdown may take before it is forced."""
         limit_s = self._shutdown_timeout_s if timeout_s is None else timeout_s
         if math.isnan(limit_s):
             raise InvalidArgument("timeout: is not a number", field="timeout")
         return min(max(0.0, limit_s), LONGEST_S)
 
     def stuck(self) -> Timeout:
-        """The error for an end that does not come."""
+        """The error for a shutdown that does not finish."""
         return Timeout("the member has not stopped: its disk or its state machine does not answer")
 
     def at_end(self, fn: Callable[[], None]) -> None:
-        """Have `fn` called once the host has stopped; at once when it has."""
+        """Call `fn` when the host has stopped, or immediately if it already has."""
         self._at_end.append(fn)
         if self._tasks_due:
             self._run_tasks()
@@ -174,17 +172,17 @@ class Lifecycle:
                     logger.exception("a task of the shutdown failed")
 
     def begin(self, *, graceful: bool = True, limit_s: float | None = None) -> None:
-        """Start the end, or hasten one that is under way. Returns at once."""
+        """Start the shutdown, or force one that is in progress. Does not wait."""
         if self.forked:
             return
         if not graceful:
             self._at_once = True
         self._limit_s.setdefault("s", self.grace_s(limit_s))
         self.closing.set()
-        if self._turn:  # also when Ctrl-C took who closed first away from here: then nobody else would
+        if self._turn:  # also if Ctrl-C interrupted the first caller before it started the thread
             try:
                 new_thread("tenure-close", self._finish).start()
-            except RuntimeError:  # the interpreter is past starting threads
+            except RuntimeError:  # the interpreter is exiting and starts no more threads
                 self._finish()
         elif not graceful:
             self._hurry()
@@ -195,7 +193,7 @@ class Lifecycle:
             self._core.hurry()
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Start the end and wait for it.
+        """Start the shutdown and wait for it.
 
         Raises:
             Timeout: the host has not stopped: its disk or its state machine does not answer.
@@ -206,12 +204,12 @@ class Lifecycle:
         try:
             self.begin(graceful=graceful, limit_s=limit_s)
             if threading.get_native_id() in [thread.native_id for thread in self._pumps]:
-                return  # a callback or a state machine that closes its own engine: the end waits for it
+                return  # called from a callback or the state machine, which the shutdown waits for
             if self._ended.wait(min(limit_s, THREAD_BEGINS_S)):
                 return
-            if self._turn and limit_s > THREAD_BEGINS_S:  # a shorter limit says nothing of whether it will begin
-                # Nobody has begun: this is a signal handler that came while its thread was starting another one, and
-                # holds what `threading` needs to start any.
+            if self._turn and limit_s > THREAD_BEGINS_S:  # with a shorter limit, the thread may just be slow
+                # The shutdown thread has not started. This is a signal handler that interrupted a thread start, so its
+                # own thread holds the lock that `threading` needs.
                 self._finish()
             if self._ended.wait(max(0.0, limit_s - THREAD_BEGINS_S)):
                 return
@@ -235,13 +233,13 @@ class Lifecycle:
     def _finish(self) -> None:
         try:
             self._turn.pop()
-        except IndexError:  # somebody else was faster
+        except IndexError:  # another thread was first
             return
         until = time.monotonic() + self._limit_s["s"]
         try:
             self._drain(until)
         except Exception:
-            logger.exception("whether everything is applied could not be told")
+            logger.exception("could not determine whether all entries are applied")
         try:
             self._core.close(self._at_once, max(0, int((until - time.monotonic()) * 1e9)))
         except Exception:
@@ -258,14 +256,14 @@ class Lifecycle:
             open_ones.discard(self)
 
     def abandon(self) -> None:
-        """The engine was forgotten: stop in the background, and never in a forked child."""
+        """Stop a garbage-collected engine in the background. Does nothing in a forked child."""
         if not self.forked and not self.closing.is_set():
             logger.warning("an engine was not closed; it is being closed now")
             self.begin()
 
 
 def close_what_is_open() -> None:
-    """At exit: every engine, side by side, so that exiting takes no longer than the slowest."""
+    """Close all engines at exit, in parallel, so that exiting takes only as long as the slowest."""
     with open_ones_lock:
         left = [one for one in open_ones if not one.forked]
     for one in left:

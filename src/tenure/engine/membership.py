@@ -1,8 +1,8 @@
-"""`GroupMembership`: what an engine knows of its group, keeps in the file `members`, and does to change it.
+"""`GroupMembership`: tracks a group's members, saves them in the file `members`, and proposes changes.
 
-The core decides: it takes a change, or says why not. Here a change is looked at first, so that what cannot be meant
-gets a clear error; what others do at the same moment is still the core's to find. The address book follows the log: the
-events thread writes it anew when the core says that it changed. If a crash comes first, the log or a peer repeats it.
+The core accepts or refuses each change, and detects concurrent ones. This module validates a change first, to give
+clearer errors. The events thread rewrites the address book whenever the core reports a change. If the process crashes
+first, the log or a peer supplies the change again.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ KINDS = {
     Change.REMOVE: REMOVE,
 }
 ASK_NS = 1_000_000_000
-BEGUN_ANEW = "begun-anew"  # a file that closes a directory for good
-# A learner is close enough to be promoted when the leader's log has at most so many entries more.
+BEGUN_ANEW = "begun-anew"  # a marker file that prevents the directory from being opened again
+# A learner can be promoted when it is at most this many entries behind the leader.
 CLOSE_ENTRIES = 1_000
 
 
@@ -73,9 +73,9 @@ def open_roster(
     learners: Sequence[int],
     groups: int = 1,
 ) -> Roster:
-    """What the directory remembers of its group; of a new directory, what the arguments say.
+    """Load the directory's roster, or build one from the arguments for a new directory.
 
-    The address of a member that neither a change of the group nor it itself has told is what the arguments say.
+    `addresses` applies only to members whose address came neither from a change nor from the member itself.
     """
     found = rosters.read(directory)
     if found is None:
@@ -87,15 +87,15 @@ def open_roster(
         )
     if found.cluster_id != cluster_id:
         raise ForeignCluster(
-            f"{directory} belongs to cluster {called(found.cluster_id)}, not to {called(cluster_id)}: to go on with "
-            "what it holds, name that cluster in the settings; to begin another, name another directory",
+            f"{directory} belongs to cluster {called(found.cluster_id)}, not to {called(cluster_id)}: to keep using "
+            "its data, name that cluster in the settings; to start a new cluster, use another directory",
             path=str(directory),
             found=str(found.cluster_id),
             expected=str(cluster_id),
         )
     if found.groups != groups:
         raise InvalidArgument(
-            f"groups: {directory} was begun with {found.groups}, and keys would belong to others with {groups}",
+            f"groups: {directory} was created with {found.groups}; with {groups}, keys would map to different groups",
             field="groups",
         )
     if (Path(directory) / BEGUN_ANEW).exists():
@@ -115,7 +115,7 @@ def open_roster(
 
 
 def membership_of(found: Mapping[str, Any], addresses: Mapping[int, str], leader: int | None) -> Membership:
-    """What the core's `members` found, with what is known besides."""
+    """Build a `Membership` from the result of the core's `members`, the addresses and the leader."""
     everybody = sorted({*found["voters"], *found["outgoing"], *found["learners"], *found["learners_next"]})
     return Membership(
         index=found["index"],
@@ -152,7 +152,7 @@ class GroupMembership:
     ) -> None:
         """`roster` is on disk already, or is written by the first `refresh`.
 
-        Within `settle_s`, the election timeout, a leader hears of everybody that it can reach.
+        `settle_s` is the election timeout, within which a leader hears from every reachable member.
         """
         self._core = core
         self._directory = directory
@@ -167,15 +167,15 @@ class GroupMembership:
     # ---- what is known
 
     def refresh(self) -> None:
-        """Look what has changed, and keep it. Called by the events thread, and once at the start."""
+        """Fetch the membership and save it. Called by the events thread, and once at the start."""
         try:
             self.current(time.monotonic_ns() + ASK_NS)
         except TenureError:
-            return  # stopped, or busy: whatever is missed is in the log, and asked for again
+            return  # stopped or busy; the change is in the log, and a later call fetches it
         self.keep()
 
     def keep(self) -> None:
-        """Write the roster if the file does not say the same."""
+        """Write the roster if it has changed."""
         with self._lock:
             if self._written == self._roster:
                 return
@@ -192,11 +192,11 @@ class GroupMembership:
                 self._written = self._roster
 
     def close_for_good(self) -> None:
-        """Nobody opens this directory again: its group was begun anew beside the one that it had grown into."""
+        """Mark the directory as unusable, because it founded a new group while its original group still exists."""
         rosters.replace_file(Path(self._directory) / BEGUN_ANEW, f"{begun_anew()}\n", sync=self._sync)
 
     def current(self, deadline_ns: int) -> Membership:
-        """The configuration that this member has applied, and the book.
+        """Return the configuration that this member has applied, with addresses.
 
         Raises:
             Timeout: the host did not answer in time.
@@ -208,7 +208,7 @@ class GroupMembership:
         found = self._core.members(deadline_ns)
         if found is None:
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout("the host did not say in time who belongs to the group")
+                raise Timeout("the host did not report the group's members in time")
             raise Closed("the member has stopped")
         return found
 
@@ -244,17 +244,17 @@ class GroupMembership:
     # ---- changes
 
     def strangers(self, changes: Sequence[MemberChange], deadline_ns: int) -> list[MemberChange]:
-        """Those of these changes, if all make sense, that add somebody."""
+        """Validate and return the changes that add a new host."""
         found = self._ask(deadline_ns)
         known = {(id, address) for id, _, _, address in found["roster"] if id in found["learners"]}
         adding = [one for one in changes if one.change in (Change.ADD_LEARNER, Change.ADD_VOTER)]
-        adding = [one for one in adding if (one.id, one.address) not in known]  # who follows was met before
+        adding = [one for one in adding if (one.id, one.address) not in known]  # learners were already checked
         if adding:
             self._judge(adding, found)
         return adding
 
     def newcomers(self, changes: Sequence[MemberChange], deadline_ns: int) -> list[MemberChange]:
-        """What has to come before these changes: who is to vote follows first."""
+        """Return the changes that must come first: each new voter is added as a learner."""
         wanted = [one for one in changes if one.change is Change.ADD_VOTER]
         if not wanted:
             return []
@@ -263,7 +263,7 @@ class GroupMembership:
         return [
             MemberChange(Change.ADD_LEARNER, one.id, one.address)
             for one in wanted
-            if (one.id, one.address) not in follow  # those that do were added by a former attempt
+            if (one.id, one.address) not in follow  # a previous attempt may have added it
         ]
 
     def change(
@@ -285,24 +285,24 @@ class GroupMembership:
             unreachable = self._unreachable(changes, voters, found)
             if unreachable is None:
                 break
-            # at each check of the quorum a leader forgets who has replied, until the next heartbeat is answered
+            # each quorum check resets the leader's record of active members until their next reply
             if time.monotonic_ns() > give_up_ns:
                 raise unreachable
             pause(deadline_ns)
         single = len(changes) == 1
         encoded = [(KINDS[one.change], one.id, (one.address or "").encode()) for one in changes]
         payload = HostCore.encode_change(encoded, TRANSITION_AUTO, single)
-        # at the configuration that was judged: the loop refuses it when another change was applied in between
+        # pass the index of the validated configuration: the host refuses if another change was applied since
         code, index, _, leader, _ = call(Call.WRITE, CHANGE, payload, found["index"] << 1 | single, deadline_ns)
         if code != OK:
             raise self._refusal(code) or error(code, leader)
         try:
             while (membership := self.current(deadline_ns)).index < index or membership.joint:
                 if 0 <= deadline_ns <= time.monotonic_ns():
-                    raise Timeout("not left yet")
+                    raise Timeout("the joint configuration is still in effect")
                 pause(deadline_ns)
         except (Timeout, Closed, Overloaded) as late:
-            raise OutcomeUnknown("the change is in the log; when the group has settled is not known yet") from late
+            raise OutcomeUnknown("the change is in the log, but it is not yet known to be complete") from late
         return membership
 
     @staticmethod
@@ -310,19 +310,19 @@ class GroupMembership:
         if code in (Code.CHANGE_PENDING, Code.ALREADY_JOINT, Code.SIMPLE_IN_JOINT):
             return ChangeInProgress("another change of the group came first, or is not applied yet: one at a time")
         if code == Code.LEARNER_FIRST:
-            return Refused("who is to vote has to follow first")
+            return Refused("a new voter must be added as a learner first")
         if code in (Code.NO_VOTERS, Code.JOINT_WITHOUT_VOTERS):
-            return WouldLoseQuorum("nobody would be left to vote")
+            return WouldLoseQuorum("the group would have no voters left")
         if code == Code.TOO_MANY_MEMBERS:
-            return InvalidArgument("the group would have too many members of a kind", field="id")
+            return InvalidArgument("the group would have too many voters or learners", field="id")
         return None
 
     def _judge(self, changes: Sequence[MemberChange], found: dict[str, Any]) -> set[int]:
-        """Refuse what makes no sense; the voters that it would leave."""
+        """Validate the changes and return the resulting voters."""
         if not changes:
             raise InvalidArgument("no change was given", field="changes")
         if len({one.id for one in changes}) != len(changes):
-            raise InvalidArgument("one change for each member", field="changes")
+            raise InvalidArgument("give at most one change for each member", field="changes")
         voters, learners = set(found["voters"]), {*found["learners"], *found["learners_next"]}
         known = voters | learners | set(found["outgoing"])
         for one in changes:
@@ -332,11 +332,11 @@ class GroupMembership:
             else:
                 voters.discard(one.id)
         if not voters:
-            raise WouldLoseQuorum("nobody would be left to vote")
+            raise WouldLoseQuorum("the group would have no voters left")
         book = {id for id, _, _, _ in found["roster"]}
         if len(book.union(one.id for one in changes)) > max(BOOK_MEMBERS, len(book)):
             raise InvalidArgument(
-                f"the group's book of addresses is full: it holds {BOOK_MEMBERS} members, those removed among them",
+                f"the group's address book is full: it holds {BOOK_MEMBERS} members, including removed ones",
                 field="id",
             )
         return voters
@@ -344,7 +344,7 @@ class GroupMembership:
     def _unreachable(
         self, changes: Sequence[MemberChange], voters: set[int], found: dict[str, Any]
     ) -> WouldLoseQuorum | None:
-        """Why a change that takes a vote would leave too few voters that can be reached, if it would."""
+        """Return an error if removing or demoting voters would leave no reachable majority."""
         progress = found["progress"]
         if progress and self._shrinks(changes):  # a leader's own view; the core refuses where this member does not lead
             reached = [id for id in voters if id not in progress or progress[id][1]]
@@ -359,20 +359,22 @@ class GroupMembership:
     def _judge_one(self, one: MemberChange, voters: set[int], known: set[int], found: dict[str, Any]) -> None:
         adds = one.change in (Change.ADD_LEARNER, Change.ADD_VOTER)
         if adds != (one.address is not None):
-            raise InvalidArgument("an address belongs to a member that is added, and to no other", field="address")
+            raise InvalidArgument(
+                "an address is required to add a member, and not allowed for other changes", field="address"
+            )
         if adds:
             removed = any(id == one.id and not address for id, _, _, address in found["roster"])
             if removed:
-                why = f"member {one.id} was removed from the group: let it in with an id that was never used"
+                why = f"member {one.id} was removed from the group: add it with an id that was never used"
                 raise AlreadyMember(why, id=one.id)
             if one.id in known:
-                raise AlreadyMember(f"member {one.id} belongs to the group", id=one.id)
+                raise AlreadyMember(f"member {one.id} already belongs to the group", id=one.id)
             return
         if one.id not in known:
             raise UnknownMember(f"member {one.id} does not belong to the group", id=one.id)
         if one.change is Change.PROMOTE:
             if one.id in voters:
-                raise NotALearner(f"member {one.id} votes already", id=one.id)
+                raise NotALearner(f"member {one.id} is already a voter", id=one.id)
             match = found["progress"].get(one.id, (found["last_index"], True))[0]
             if match == 0 or found["last_index"] - match > CLOSE_ENTRIES:
                 raise LearnerBehind(f"member {one.id} is {found['last_index'] - match} entries behind", id=one.id)

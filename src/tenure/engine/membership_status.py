@@ -1,8 +1,7 @@
-"""How a member stands with the others: who is waited for, who refuses whom, why, and what an operator can do.
+"""A member's membership status: which members it waits for, which refuse each other, why, and what to do.
 
-The host reports facts; here they become notices, each a sentence that names the remedy. Nothing is refused in silence:
-a notice is logged when it begins and when it is over, and stands in the status, in `/health` and in the metrics as long
-as it holds. Both sides of a refusal have one.
+The host reports facts, and this module turns them into notices that name the remedy. A notice is logged when it begins
+and ends. Meanwhile it appears in the status, in `/health` and in the metrics. Both sides of a refusal get one.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ ASK_NS = 1_000_000_000
 
 
 class Situation(enum.IntEnum):
-    """How this member stands with its group; numbers of `_host/peers/peer_info.pxd`."""
+    """This member's relation to its group; numbers of `_host/peers/peer_info.pxd`."""
 
     BELONGS = 0
     FOUNDS = 1
@@ -84,16 +83,16 @@ class Other:
     """What is known of another host.
 
     Attributes:
-        instance: of its process.
-        start_counter: the greatest start that it knows of this host, said when it refused this one.
-        refused_here: why this host refused it last.
-        refused_there: why it refused this host last.
-        alive: another process runs under this host's identity, it says.
-        counted: what it counts this member as: 0 nobody, 1 a voter, 2 a learner, 3 removed.
+        instance: identifies its process.
+        start_counter: the highest start counter of this host that it knows, sent with a refusal.
+        refused_here: why this host last refused it.
+        refused_there: why it last refused this host.
+        alive: it reports that another process runs under this host's identity.
+        counted: how it sees this member: 0 unknown, 1 voter, 2 learner, 3 removed.
         blank: it has neither voted nor stored anything.
-        other_group: its group of the same name is another.
-        refusal: what it said to the last question of this member's core.
-        greeted: it said anything at all.
+        other_group: it belongs to a different group with the same name.
+        refusal: its answer to the last request of this member's core.
+        greeted: its greeting has arrived.
     """
 
     instance: int
@@ -122,18 +121,18 @@ NOTHING = Report(Situation.BELONGS, (), {})
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Remedies:
-    """What a person can do about it, in the terms of how the member is run."""
+    """The remedies that notices suggest, which depend on how the member is run."""
 
     add: str
     replace: str
 
 
-# For a program that has the engine in its hands,
+# For a program that embeds the engine.
 CALLS = Remedies(
     add='`add_voter({own}, "{address}")` on the engine of the member that leads',
     replace="`replace({id})` on the engine of the member that leads",
 )
-# and for a member with an admin endpoint, which the commands of `tenure` speak to.
+# For a member with an admin endpoint, which the `tenure` command can reach.
 COMMANDS = Remedies(
     add="`tenure members add {own} {address} --admin ADDRESS`, the admin address of a member that belongs to it",
     replace="`tenure members replace {id}`",
@@ -165,7 +164,7 @@ def named(ids: tuple[int, ...]) -> str:
 
 
 def notices_of(report: Report, own: int, address: str | None, remedies: Remedies = CALLS) -> tuple[Notice, ...]:
-    """What a person should know, own matters first; `address` is where others reach this member."""
+    """Turn a report into notices, this member's own first. `address` is where others reach this member."""
     found = []
     if (sentence := SITUATIONS.get(report.situation)) is not None:
         about = report.missing or (own,)
@@ -174,7 +173,7 @@ def notices_of(report: Report, own: int, address: str | None, remedies: Remedies
         found.append(Notice(report.situation.name.lower(), about, message))
     for id, other in sorted(report.others.items()):
         for code, sentence in objections(other, report.situation):
-            who = f"member {id}" if id else "a host that did not come to say who it is"
+            who = f"member {id}" if id else "an unidentified host"
             add = remedies.add.format(own=id, address="HOST:PORT")
             message = sentence.format(id=id, own=own, who=who, add=add, replace=remedies.replace.format(id=id))
             found.append(Notice(code, (id,) if id else (), message))
@@ -182,7 +181,7 @@ def notices_of(report: Report, own: int, address: str | None, remedies: Remedies
 
 
 def objections(other: Other, situation: Situation) -> Iterator[tuple[str, str]]:
-    """What stands between this member and another: code and sentence."""
+    """Yield a code and a message for each problem between this member and another."""
     is_said = other.refused_there == Handshake.MEMBER and situation in (Situation.OUTSIDE, Situation.REMOVED)
     if other.other_group:
         yield "other_group", OTHER_GROUP
@@ -205,25 +204,25 @@ SITUATIONS: Mapping[int, str] = {
         "their settings"
     ),
     Situation.OUTSIDE: (
-        "the group has begun without member {own}, and nothing is founded beside it; let it in by {add}"
+        "the group has begun without member {own}, which will not found a second one; add it with {add}"
     ),
     Situation.LOST_DISK: (
-        "member {own} has a vote in its group, but its directory is empty: it votes no more, and waits for the "
-        "leader to take it in as a new member; where no leader is found, start the members that still have their "
-        "directories, and if those are too few, see `tenure recover`"
+        "member {own} is a voter, but its directory is empty: it no longer votes, and waits for the leader to add "
+        "it as a new member; if there is no leader, start the members that still have their directories, and if "
+        "those are too few, see `tenure recover`"
     ),
     Situation.REMOVED: (
         "member {own} was removed from its group: stop it; to come back it needs an empty directory and an id that "
         "was never used"
     ),
     Situation.BEHIND_WORD: (
-        "member {own} once acknowledged more than its directory holds, which was put back from an older copy: it does "
-        "not vote until a leader has brought it that far again; where the others are too few to elect one, see "
+        "member {own} once acknowledged more than its directory holds, which was restored from an older copy: it "
+        "does not vote until a leader has brought it up to date; if the others are too few to elect one, see "
         "`tenure recover`"
     ),
 }
 OTHER_GROUP = (
-    "member {id} belongs to another group of the same name, which was begun separately; nothing passes between them: "
+    "member {id} belongs to another group of the same name, which was founded separately; the two exchange no data: "
     "keep the one that has your data, and start the members of the other with empty directories"
 )
 COPIED = (
@@ -233,13 +232,14 @@ COPIED = (
 # What a peer's core answered.
 OBJECTIONS: Mapping[int, str] = {
     Refusal.OTHER_FOUNDERS: (
-        "member {id} has other members in its settings than member {own}: nothing is founded before all have the same"
+        "member {id} has other members in its settings than member {own}: the group is not founded until all have "
+        "the same list"
     ),
-    Refusal.HAS_ENTRIES: "member {id} holds the data of a group that has begun: none is founded beside it",
+    Refusal.HAS_ENTRIES: "member {id} holds the data of an existing group, so no new group is founded",
     Refusal.LOST_DISK: (
-        "member {id} has lost its disk: it counts for nothing until it is taken in as a new member, which the leader "
-        "does by itself if `replace_lost_members` is on, and else by {replace}; where too few are left to elect a "
-        "leader, see `tenure recover`"
+        "member {id} has lost its disk and does not vote until it is added as a new member; the leader does that "
+        "automatically if `replace_lost_members` is on, otherwise use {replace}; if too few members are left to "
+        "elect a leader, see `tenure recover`"
     ),
     Refusal.BEHIND: (
         "member {id} runs on an older copy of its directory: it votes again once it has what it had acknowledged"
@@ -258,12 +258,12 @@ REFUSED_HERE: Mapping[int, str] = {
     ),
     Handshake.CLUSTER: "member {id} is refused: it belongs to another cluster; compare the names in the settings",
     Handshake.MEMBER: (
-        "member {id} is refused: it does not belong to the group; let it in by {add}; if it was removed, stop it, or "
+        "member {id} is refused: it does not belong to the group; add it with {add}; if it was removed, stop it, or "
         "give it an id that was never used"
     ),
     Handshake.STALE: "member {id} is refused: it runs on an older copy of its directory, or on a new one",
     Handshake.CREDENTIALS: (
-        "{who} is refused: it does not show the secret, or a certificate, of this cluster; see `secret_file`"
+        "{who} is refused: it does not have the secret or a certificate of this cluster; see `secret_file`"
     ),
     Handshake.DUPLICATE: "member {id} is refused: another process runs as that member, on a copy of its directory",
 }
@@ -273,10 +273,10 @@ REFUSED_THERE: Mapping[int, str] = {
     ),
     Handshake.CLUSTER: "member {id} refuses this one: it belongs to another cluster; compare the names in the settings",
     Handshake.CREDENTIALS: (
-        "{who} refuses this one: their secrets or certificates differ, or one of them speaks in the clear; see "
+        "{who} refuses this one: their secrets or certificates differ, or one of them does not use TLS; see "
         "`secret_file`"
     ),
-    Handshake.TARGET: "at the address of member {id} another member answers; compare the addresses in the settings",
+    Handshake.TARGET: "another member answers at the address of member {id}; compare the addresses in the settings",
     Handshake.MEMBER: "member {id} refuses this one, which does not belong to its group",
 }
 
@@ -285,10 +285,10 @@ REFUSED_THERE: Mapping[int, str] = {
 
 
 class MembershipStatus:
-    """What holds at present. Refreshed by the events thread, read by any."""
+    """The current report and notices. The events thread refreshes them, and any thread may read them."""
 
     def __init__(self, core: HostCore, address: Callable[[], str | None]) -> None:
-        """`address` tells where others reach this member."""
+        """`address` returns where others reach this member."""
         self._core = core
         self._address = address
         self._lock = threading.Lock()
@@ -297,11 +297,11 @@ class MembershipStatus:
         self.notices: tuple[Notice, ...] = ()
 
     def because(self) -> str:
-        """The end of a sentence that says that nobody leads: what is in the way, as far as it is known."""
+        """Return the known reasons why there is no leader, as a suffix for an error message."""
         return "".join(f"; {one.message}" for one in self.notices[:2])
 
     def check_belongs(self) -> None:
-        """Pass unless the group is known to have begun without this member.
+        """Raise if the group is known to have begun without this member.
 
         Raises:
             Refused: it has; the message names members that know more.
@@ -315,9 +315,9 @@ class MembershipStatus:
             )
 
     def _without_predecessors(self, report: Report) -> Report:
-        """That another member answers where one was that lost its disk is in order: it comes back under a new id.
+        """Drop the "wrong member" refusals that are expected while a member that lost its disk is replaced.
 
-        Until it belongs to the group both have the address, and then the old one is not looked for any more.
+        The old and the new id share an address until the replacement is complete. Then the old id is no longer dialled.
         """
         peers = self._core.peers(time.monotonic_ns() + ASK_NS) or ()
         places = Counter([written(host, port) for _, host, port, *_ in peers] + [self._address()])
@@ -331,7 +331,7 @@ class MembershipStatus:
         return dataclasses.replace(report, others=others)
 
     def refresh(self) -> None:
-        """Ask the host, and log what has begun and what is over."""
+        """Fetch the host's report, and log new and resolved notices."""
         try:
             data = self._core.standing(time.monotonic_ns() + ASK_NS)
         except TenureError:
@@ -355,7 +355,7 @@ class MembershipStatus:
                 )
         for one in before:
             if all(one.code != other.code or one.members != other.members for other in found):
-                logger.warning(  # as loud as it began: who hears of one hears of the other
+                logger.warning(  # the same level as the notice, so that a log shows both or neither
                     "member %d: over: %s",
                     own,
                     one.message,

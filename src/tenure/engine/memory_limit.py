@@ -1,9 +1,8 @@
-"""`Room`: how much memory this process has, how much it may have, and a word in time when the two come close.
+"""Warns when this process is close to its memory limit.
 
-The limit is the least of what the machine has, what its control group allows (version 2 or 1; a container's limit),
-and what `ulimit -v` says. A member whose process has less room than its peers' is the first that the kernel ends;
-nobody hears of it afterwards, so it is said before. Reading takes some 50 microseconds and is done every few
-seconds.
+The limit is the smallest of physical memory, the cgroup limit (version 1 or 2, as in a container) and `ulimit -v`. A
+process that the kernel kills cannot log why, so the warning comes beforehand. A check takes about 50 microseconds and
+runs every few seconds.
 """
 
 from __future__ import annotations
@@ -20,21 +19,21 @@ __all__ = ["Room", "limit_bytes", "resident_bytes"]
 logger = logging.getLogger("tenure.engine")
 
 EVERY_S = 5.0
-CLOSE = 0.9  # of the limit: said once ...
-CALM = 0.8  # ... and again after it was below this
-UNLIMITED = 1 << 60  # what control groups write where there is no limit is about that much
+CLOSE = 0.9  # warn once above this share of the limit
+CALM = 0.8  # warn again only after usage has dropped below this share
+UNLIMITED = 1 << 60  # cgroups report a number this large when there is no limit
 GROUPS = Path("/sys/fs/cgroup")
 
 
 def resident_bytes() -> int:
-    """What this process has in memory now."""
+    """Return this process's resident memory."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
     return 0
 
 
 def limit_bytes(groups: Path = GROUPS) -> int:
-    """What this process may have, as far as can be known from inside."""
+    """Return this process's memory limit, as far as it is visible from inside."""
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     addresses = resource.getrlimit(resource.RLIMIT_AS)[0]
     if addresses != resource.RLIM_INFINITY:
@@ -46,17 +45,17 @@ def limit_bytes(groups: Path = GROUPS) -> int:
 
 
 class Room:
-    """Looks now and then, and warns. One thread."""
+    """Checks memory use periodically and logs a warning. Not thread-safe."""
 
     def __init__(self, member: int, groups: Path = GROUPS) -> None:
-        """`member` is who warns."""
+        """`member` is the id that the warning names."""
         self._member = member
         self._groups = groups
         self._next_s = 0.0
         self._said = False
 
     def look(self) -> None:
-        """Does nothing most of the time."""
+        """Check memory use, at most once every EVERY_S seconds."""
         now = time.monotonic()
         if now < self._next_s:
             return
@@ -65,8 +64,8 @@ class Room:
         if resident > limit * CLOSE and not self._said:
             self._said = True
             logger.warning(
-                "member %d: this process has %d of the %d MiB of memory that it may have, and ends when it wants more; "
-                "set max_memory_bytes, the same on all members, or give it more room",
+                "member %d: this process uses %d of the %d MiB of memory that it may have, and will die if it needs "
+                "more; set max_memory_bytes, the same on all members, or give it more memory",
                 self._member,
                 resident >> 20,
                 limit >> 20,

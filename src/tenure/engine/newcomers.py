@@ -1,10 +1,9 @@
-"""A host is asked who it is before a group lets it in.
+"""Checks a host's identity before it is added to a group.
 
-One that has a group of its own, under the same name, would find itself named as a member of another, take its own group
-for one that was begun anew beside that, and stop (docs/lease-safety.md, rule 9). So a host that is to be added is met
-first: it is dialled like a member, and says in the handshake, or in its first frame, which group it belongs to. A host
-that does not run yet, or says nothing in time, may be added: nobody is there to be hurt, and it will ask its way in
-with an empty directory.
+A host may already run a separate group with the same name. If it were added, it would conclude that it had founded its
+own group by mistake, and stop (docs/lease-safety.md, rule 9). So the host is dialled first, and names its group in the
+handshake or its first frame. A host that is not running or does not answer in time may still be added. It is expected
+to start with an empty directory.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ if TYPE_CHECKING:
 
 __all__ = ["meet"]
 
-PATIENCE_NS = 5_000_000_000  # a host that is not reached says so, or nothing, before
-TURNED_AWAY = "turned_away"  # a host that does that runs; its report says in a moment why
+PATIENCE_NS = 5_000_000_000  # an unreachable host is detected sooner
+TURNED_AWAY = "turned_away"  # the host is running, and the reason follows shortly
 
 
 def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], deadline_ns: int) -> None:
-    """Return if the host at `address` may become member `id`; `pause` is the engine's.
+    """Check that the host at `address` may become member `id`. `pause` is the engine's.
 
     Raises:
         OtherGroup: it has a group of its own.
@@ -43,7 +42,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         if other is not None and other.other_group:
             raise OtherGroup(
                 f"the host at {address} has a group of its own under the same name, with its own data: nothing was "
-                "changed. To let it in without that data, start it with an empty directory; to keep the data, give "
+                "changed. To add it without that data, start it with an empty directory; to keep the data, give "
                 "that group another name in its settings",
                 id=id,
                 address=address,
@@ -55,7 +54,8 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
             )
         if other is not None and other.refused_there == Handshake.TARGET:
             raise InvalidArgument(
-                f"address: at {address} another member answers than {id}; compare the ids in the settings",
+                f"address: the host at {address} is not member {id} but another member; compare the ids in the "
+                "settings",
                 field="address",
             )
         if other is not None and (other.greeted or other.refused_there):

@@ -1,9 +1,8 @@
-"""The one table from the core's codes to `tenure.errors`.
+"""Maps the core's result codes to the errors in `tenure.errors`.
 
-A submission ends with a code; `Outcomes` knows what each means for the kind of call that met it. The numbers are
-those of `_raft/types.pxd`, `_host/member_state.pxd` and `_storage/error.pxd`; the last family, from 301, is minted
-here, for state machines written in Python. What is wrong with a directory that cannot be opened, the storage says
-itself.
+Every submission ends with a code, whose meaning depends on the kind of call. The numbers come from `_raft/types.pxd`,
+`_host/member_state.pxd` and `_storage/error.pxd`. Those from 301 are defined here, for Python state machines. The
+storage layer raises its own errors for a directory that cannot be opened.
 """
 
 from __future__ import annotations
@@ -64,7 +63,7 @@ Outcome: TypeAlias = "tuple[int, int, int, int, bytes | None]"  # code, index, t
 
 
 class Code(enum.IntEnum):
-    """Every way in which the core says no."""
+    """The core's error codes."""
 
     MEMORY = 1
     INVARIANT = 2
@@ -114,14 +113,14 @@ class Code(enum.IntEnum):
 
 
 class Call(enum.Enum):
-    """What kind of call met the code: only a write can have an unknown outcome."""
+    """The kind of call. Only a write can have an unknown outcome."""
 
     WRITE = "write"
     READ = "read"
     CONTROL = "control"
 
 
-# Why a member stopped, as `MemberFailed.cause` and `Status.failure` say it.
+# The values of `MemberFailed.cause` and `Status.failure`.
 FAILURES: Mapping[int, str] = {
     Code.MEMORY: "memory",
     Code.INVARIANT: "invariant",
@@ -144,7 +143,7 @@ FAILURES: Mapping[int, str] = {
     Code.STATE_MACHINE_BATCH: "state_machine",
 }
 
-# Why a change of membership was refused: for now, or for what it is.
+# Messages for refused membership changes, temporary and permanent.
 REFUSED_FOR_NOW: Mapping[int, str] = {
     Code.CHANGE_PENDING: "an earlier change of membership is not applied yet",
     Code.ALREADY_JOINT: "the joint configuration has to be left first",
@@ -153,37 +152,37 @@ REFUSED_FOR_NOW: Mapping[int, str] = {
 }
 REFUSED_FOR_GOOD: Mapping[int, str] = {
     Code.NEEDS_JOINT: "more than one voter would change at once",
-    Code.NO_VOTERS: "nobody would be left to vote",
+    Code.NO_VOTERS: "the group would have no voters left",
     Code.JOINT_WITHOUT_VOTERS: "a group without voters cannot enter a joint configuration",
     Code.TOO_MANY_MEMBERS: "the group would have too many members",
-    Code.BAD_CHANGE: "this is no change of membership",
+    Code.BAD_CHANGE: "this is not a valid membership change",
 }
 
-# A read that ended so may be asked again at once, under a new id: it is only looking for the leader.
+# After these codes a read may be retried at once under a new id: it only failed to find the leader.
 TRANSIENT = frozenset({Code.NOT_LEADER, Code.NO_LEADER, Code.TRANSFER, Code.STEPPED_DOWN})
 
 
 def is_transient(code: int) -> bool:
-    """Whether a fresh submission of the same read may fare better."""
+    """Whether retrying the read may succeed."""
     return code in TRANSIENT
 
 
 def failure_name(code: int) -> str | None:
-    """Why a member stopped; None while it has not, or when it was only closed."""
+    """Return why a member failed, or None if it is running or was closed normally."""
     if code in (OK, Code.CLOSED):
         return None
     return FAILURES.get(code, f"code_{code}")
 
 
 def timed_out(call: Call) -> TenureError:
-    """The deadline passed while waiting for the outcome of something submitted."""
+    """The error for a deadline that passed after the submission had started."""
     if call is Call.WRITE:
         return OutcomeUnknown("no outcome before the deadline: the command may take effect now, later or never")
     return Timeout("the deadline passed")
 
 
 def given_up(call: Call, because: str = "") -> TenureError:
-    """The deadline passed before anything had begun; `because` goes on with what is in the way, if that is known."""
+    """The error for a deadline that passed before the submission started. `because` is appended to the message."""
     if call is Call.WRITE:
         return Timeout(
             f"no leader took the command before the deadline: it was not carried out, and never will be{because}"
@@ -204,9 +203,9 @@ class Outcomes:
         gauges: Callable[[], Mapping[str, int]] = dict,
         because: Callable[[], str] = str,
     ) -> None:
-        """`failure` is asked, when a call finds the member failed, why it did, and `gauges` for the particulars.
+        """`failure` returns why the member failed, and `gauges` the details.
 
-        `because` says what keeps the group from leading, as the end of a sentence, or nothing.
+        `because` returns why the group has no leader, as a suffix for a message, or an empty string.
         """
         self._addresses = addresses
         self._max_command_bytes = max_command_bytes
@@ -217,7 +216,7 @@ class Outcomes:
     def error(
         self, call: Call, code: int, leader: int = 0, *, size_bytes: int = 0, index: int = 0, value: bytes | None = None
     ) -> TenureError:
-        """The error for `code`, which is not OK, with which a call of this kind ended; `leader` is 0 where unknown.
+        """Return the error for a call that failed with `code`. `leader` is 0 if unknown.
 
         `index` and `value` are those of the outcome of a write.
         """
@@ -226,7 +225,7 @@ class Outcomes:
                 return refusal_from_bytes(value)
             case Code.SKIPPED:
                 return CommandFailed(
-                    f"the state machine raised an exception over the command at index {index}: no member applies it",
+                    f"the state machine raised an exception for the command at index {index}: no member applies it",
                     index=index,
                 )
             case Code.NOT_LEADER:
@@ -236,19 +235,21 @@ class Outcomes:
             case Code.STEPPED_DOWN:
                 return self._not_leader("the leader stepped down before it could answer", leader)
             case Code.LOST:
-                return self._not_leader("another leader's entry took its place: it never takes effect", leader)
+                return self._not_leader(
+                    "another leader overwrote the command's log entry: it never takes effect", leader
+                )
             case Code.REMOVED:
                 return self._not_leader("this member does not belong to the group", leader)
             case Code.OVERLOADED:
                 limit = "uncommitted_bytes" if call is Call.WRITE else "pending_reads"
                 return Overloaded(f"too much is under way: {limit}", limit=limit)
             case Code.FULL:
-                return StoreFull("the store has reached max_memory_bytes: only what frees memory is carried out")
+                return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
             case Code.TRANSFER:
                 return ProposalRefused("leadership is being handed over")
             case Code.TOO_LARGE:
                 return TooLarge(
-                    f"a command of {size_bytes} bytes, where one may have {self._max_command_bytes}",
+                    f"the command has {size_bytes} bytes, but the limit is {self._max_command_bytes}",
                     size_bytes=size_bytes,
                     limit_bytes=self._max_command_bytes,
                 )
@@ -294,10 +295,10 @@ class Outcomes:
 
 
 def log_is_newer(_: Mapping[str, int]) -> MemberFailed:
-    """The error of a member that was started with an older version than its group has grown used to."""
+    """The error of a member whose version is too old for its group's log."""
     return MemberFailed(
-        "this member has stopped for good: the log has a kind of change that this version of tenure does not know; its"
-        " data are whole: start it with a newer version",
+        "this member has stopped for good: the log has a kind of change that this version of tenure does not know; "
+        "its data is intact: start it with a newer version",
         cause=NewerFormat.code,
     )
 
@@ -322,34 +323,36 @@ def state_diverged(gauges: Mapping[str, int]) -> StateDiverged:
 
 
 def begun_anew() -> BegunAnew:
-    """The error of a member that leads an empty group beside the one that it belongs to."""
+    """The error of a member that founded a new group although its original group still exists."""
     return BegunAnew(
-        "this member lost its directory and, knowing nobody else, began a new group beside the one that it belongs to: "
-        "put its new directory aside, for what was written there is nowhere else, and start it with an empty one and "
-        "all members of the group in its settings; it comes back as a new member. If it was a group of its own, and "
-        "was only named as a member of another, `tenure recover` on its directory makes it one again",
+        "this member lost its directory and, knowing no other members, began a new group although its old group "
+        "still exists. Move its new directory aside and keep it, because it holds the only copy of the writes since "
+        "then. Start the member with an empty directory and all members of the group in its settings; it rejoins as "
+        "a new member. If it really is a separate group that was added to another by mistake, run `tenure recover` "
+        "on its directory",
         cause=BegunAnew.code,
     )
 
 
 def command_raised(gauges: Mapping[str, int]) -> MemberFailed:
-    """The error of a member whose state machine raised, and takes no snapshots that it could go back to."""
+    """The error of a member whose state machine raised and has no snapshots to roll back to."""
     if not gauges.get("raised_index"):
         return MemberFailed(
-            "this member has stopped for good: its state machine raised an exception over one of several commands that"
-            " came at once, so nobody knows which. They come again at each start: it has to be able to apply them",
+            "this member has stopped for good: its state machine raised an exception for one of several commands in "
+            "a batch, and tenure cannot tell which. They are replayed at each start: fix the state machine so that "
+            "it can apply them",
             cause=FAILURES[Code.STATE_MACHINE_BATCH],
         )
     return MemberFailed(
-        "this member has stopped: its state machine raised an exception over the command at index"
-        f" {gauges.get('raised_index', 0)}, and takes no snapshots to go back to. No member applies that command any"
-        " more: start this one again",
+        "this member has stopped: its state machine raised an exception for the command at index "
+        f"{gauges.get('raised_index', 0)}, and takes no snapshots to roll back to. No member applies that command "
+        "any more: restart this member",
         cause=FAILURES[Code.RAISED],
     )
 
 
 class OpeningFailure(Protocol):
-    """What is asked of the core's `CoreError`."""
+    """The attributes of the core's `CoreError` that are used here."""
 
     kind: str
     code: int
@@ -358,7 +361,7 @@ class OpeningFailure(Protocol):
 
 
 def opening_error(failure: OpeningFailure) -> TenureError:
-    """The error for a host that could not be opened; what is wrong with a directory, the storage says itself."""
+    """Return the error for a host that could not be opened. Storage errors do not pass through here."""
     errno = failure.errno or None
     if failure.kind == "network":
         why = os.strerror(failure.errno)
@@ -366,10 +369,12 @@ def opening_error(failure: OpeningFailure) -> TenureError:
             why = 'no address of this machine: say where it listens, as "0.0.0.0:7101", besides what others dial'
         return AddressUnavailable(f"cannot listen on {failure.path}: {why}", address=failure.path, errno=errno)
     if failure.kind == "machine":
-        return InvalidArgument("state_machine: an engine has used it up: make another", field="state_machine")
+        return InvalidArgument(
+            "state_machine: another engine has already used it: create a new one", field="state_machine"
+        )
     if failure.kind == "groups":
         return InvalidArgument(
-            f"groups: the log of {failure.path} is that of {failure.code} or more: open it with as many",
+            f"groups: the log in {failure.path} has {failure.code} or more groups: open it with the same number",
             field="groups",
         )
     return InvalidArgument(f"the core refused its configuration: {failure}")

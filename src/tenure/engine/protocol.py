@@ -1,11 +1,11 @@
-"""What an engine is, whichever one it is: the protocols, and the values that they speak in.
+"""The protocols that an engine implements, and the value types that they use.
 
 An `Engine` replicates commands. `LeaseProvider` is an optional capability, which a coordinator looks for with
 `isinstance`; an engine without it, or with a duration of zero, works all the same: reads then ask a quorum.
 `LeaseReader` is for engines that keep the lease themselves and offer its check as one compiled call. `Members` is for
 engines whose group can change while it runs.
 
-Timeouts are seconds; None stands for the engine's own default, `math.inf` for no limit.
+Timeouts are in seconds. None means the engine's default, and `math.inf` means no limit.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ __all__ = [
 
 
 class State(enum.StrEnum):
-    """What a member is doing."""
+    """A member's Raft role, or why it has none."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -52,7 +52,7 @@ class State(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProposalResult:
-    """A command that took effect: where it stands in the log, and what the state machine answered."""
+    """The result of an applied command: its position in the log and the state machine's answer."""
 
     index: int
     term: int
@@ -66,10 +66,10 @@ class MemberInfo:
     Attributes:
         id: above 0, and never used for another member of the same group.
         address: where other members reach it, "host:port"; None where that is not known.
-        voter: it belongs to a majority and may lead.
+        voter: it counts towards majorities and may lead.
         learner: it follows, and has no vote.
         outgoing: it still votes, in the half of a joint configuration that is being left.
-        leader: the member that was asked takes it for the leader; a hint, never a proof.
+        leader: the member that was asked believes that it leads. This is only a hint.
     """
 
     id: int
@@ -82,16 +82,16 @@ class MemberInfo:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """Who belongs to a group: the configuration that a member has applied, and its address book.
+    """A group's membership: the configuration that a member has applied, with addresses.
 
     Attributes:
-        index: the entry that made it so; 0 for the one that the group began with.
-        voters: whose majority decides; while `joint`, the half that is being entered.
-        outgoing: while `joint`, the half that is being left, whose majority decides as well.
-        learners: who follows without a vote.
-        learners_next: voters of the outgoing half that become learners when it is left.
-        auto_leave: a joint configuration is left by itself.
-        members: everybody named above, by id.
+        index: the log entry that created this configuration; 0 for the initial one.
+        voters: the voting members; while `joint`, those of the incoming half.
+        outgoing: while `joint`, the voters of the outgoing half. A majority of them must agree too.
+        learners: the members that replicate the log without voting.
+        learners_next: outgoing voters that become learners when the joint configuration ends.
+        auto_leave: whether the joint configuration ends automatically.
+        members: all members named above, sorted by id.
     """
 
     index: int
@@ -114,13 +114,13 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class PeerInfo:
-    """How a member gets on with another one.
+    """The state of a member's connection to one peer.
 
     Attributes:
-        id: the other one.
-        address: where it was reached, or where it is looked for first, "host:port".
-        connected: messages to it can leave.
-        for_s: for how many seconds that has been so.
+        id: the peer's id.
+        address: where it was reached, or the first address to try, "host:port".
+        connected: whether messages can be sent to it.
+        for_s: seconds since `connected` last changed.
         trouble: why it cannot be reached: "name_unknown", "name_servers_silent", "refused", "timed_out", "unreachable",
             "turned_away" (by a handshake) or "broken"; None while it can be, or nothing has failed yet.
     """
@@ -133,14 +133,14 @@ class PeerInfo:
 
 
 class Change(enum.StrEnum):
-    """What is to become of one member."""
+    """The kinds of membership change."""
 
     ADD_LEARNER = "add-learner"
     ADD_VOTER = "add"
     PROMOTE = "promote"
     DEMOTE = "demote"
     REMOVE = "remove"
-    REPLACE = "replace"  # by itself only: a voter that lost its disk comes back as a new member
+    REPLACE = "replace"  # a voter that lost its disk rejoins as a new member; cannot be combined
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,12 +154,12 @@ class MemberChange:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """Something that an operator should know: what waits or is refused, why, and what can be done.
+    """A problem that an operator should know about, with its cause and remedy.
 
     Attributes:
         code: its kind, for programs; never changes.
-        members: whom it is about.
-        message: a sentence.
+        members: the ids of the members concerned.
+        message: the explanation, for people.
     """
 
     code: str
@@ -169,10 +169,10 @@ class Notice:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A member's numbers. Each is exact by itself; together they are a picture taken while things moved.
+    """A member's status. Each field is exact, but the fields are not read at the same instant.
 
-    `failure` says why a member is in state `failed`, `notices` what stands in its way. `counters` holds whatever else
-    the engine counts, by name.
+    `failure` says why a member is in state `failed`. `notices` lists current problems. `counters` holds the engine's
+    other metrics by name.
     """
 
     member_id: int
@@ -196,29 +196,29 @@ class Engine(Protocol):
 
     @property
     def member_id(self) -> int:
-        """This member."""
+        """This member's id."""
         ...
 
     @property
     def state(self) -> State:
-        """What this member is doing; never raises."""
+        """This member's role, or whether it has failed or is closed. Never raises."""
         ...
 
     @property
     def leader(self) -> int | None:
-        """The member that this one takes for the leader; a hint, never a proof."""
+        """The id of the presumed leader. This is only a hint."""
         ...
 
     def propose(self, data: bytes, *, timeout: float | None = None) -> ProposalResult:
-        """Replicate a command and return once it was applied here.
+        """Replicate a command and return once this member has applied it.
 
-        An engine may pass it on where another member leads; one that does also takes `forward=False`, for not to.
+        An engine may forward the command to the leader. If it does, it also accepts `forward=False` to prevent that.
 
         Raises:
-            NotLeader: it was not passed on, and only the leader takes commands; the error names it.
+            NotLeader: it was not forwarded, and only the leader takes commands; the error names it.
             OutcomeUnknown: submitted, but no outcome was learnt.
-            CommandFailed: the state machine raised an exception over the command; no member applies it.
-            Refused: and its other kinds: the command never takes effect. The state machine may refuse one, too.
+            CommandFailed: the state machine raised an exception for the command; no member applies it.
+            Refused: the command never takes effect. The state machine may refuse one, too.
         """
         ...
 
@@ -231,35 +231,35 @@ class Engine(Protocol):
         ...
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
-        """Return if this member led, by the word of a quorum, at some instant of the call.
+        """Confirm with a quorum that this member led at some instant during the call.
 
         Raises:
-            NotLeader: it did not; the error names who does, where known.
+            NotLeader: it did not; the error names the leader, if known.
             Timeout: no quorum answered in time.
         """
         ...
 
     def transfer_leadership(self, target: int | None = None, *, timeout: float | None = None) -> int:
-        """Hand leadership to `target`, or to the most suitable member, and return who leads afterwards.
+        """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
 
         Raises:
             NotLeader: this member does not lead.
             InvalidArgument: the target cannot lead.
             ProposalRefused: the target did not take over, or a hand-over was already on its way.
-            Timeout: nobody has taken over in time, as far as this member knows.
+            Timeout: no member has taken over in time, as far as this member knows.
         """
         ...
 
     def status(self) -> Status:
-        """The member's numbers, without asking anybody."""
+        """Return this member's status, without contacting other members."""
         ...
 
     def configuration(self) -> Membership:
-        """Who belongs to the group, as this member has applied it, without asking anybody."""
+        """Return the membership that this member has applied, without contacting other members."""
         ...
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Stop. May be repeated, and called from several threads: all return at the same end."""
+        """Stop the member. May be called repeatedly and from several threads; all wait for the same shutdown."""
         ...
 
 
@@ -272,23 +272,23 @@ def healthy(engine: Engine) -> bool:
 class Members(Protocol):
     """An engine whose group can change while it runs. Only the leader changes anything.
 
-    Every change returns once this member has applied it, with the membership that it made. One change at a time: the
-    next may be asked for when the one before it is applied. All of them raise, besides what they name:
+    Each change returns the resulting membership once this member has applied it. Only one change may be in progress at
+    a time. Besides the errors that each method lists, all of them can raise:
 
     - NotLeader: only the leader takes changes; the error names it.
-    - ChangeInProgress: an earlier change is not applied yet; nothing was submitted, and a repetition may succeed.
-    - WouldLoseQuorum: nobody would be left to vote, or too few voters that can be reached; nothing was submitted.
-    - OutcomeUnknown: submitted, but its outcome was not learnt. `configuration` shows it, sooner or later, and asking
-      again for what has happened already is an error of its own kind, never a second change.
-    - InvalidArgument: an id or an address makes no sense.
+    - ChangeInProgress: an earlier change is not applied yet; nothing was submitted, and a retry may succeed.
+    - WouldLoseQuorum: no voters, or too few reachable ones, would be left; nothing was submitted.
+    - OutcomeUnknown: submitted, but its outcome was not learnt. `configuration` shows it eventually. Repeating a change
+      that took effect raises an error and changes nothing.
+    - InvalidArgument: an id or an address is invalid.
     """
 
     def configuration(self) -> Membership:
-        """Who belongs to the group, as this member has applied it, without asking anybody."""
+        """Return the membership that this member has applied, without contacting other members."""
         ...
 
     def add_learner(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
-        """Let a new member follow, without a vote. It may be started before or afterwards.
+        """Add a non-voting member. It may be started before or after the call.
 
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
@@ -296,11 +296,11 @@ class Members(Protocol):
         ...
 
     def add_voter(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
-        """Let a new member in: it follows first, and votes as soon as it has caught up.
+        """Add a member as a learner, and promote it as soon as it has caught up.
 
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
-            LearnerBehind: it follows, but has not caught up in time; a repetition goes on from there.
+            LearnerBehind: it is a learner, but has not caught up in time; a retry continues from there.
         """
         ...
 
@@ -310,25 +310,25 @@ class Members(Protocol):
         Raises:
             UnknownMember: it does not belong to the group.
             NotALearner: it votes already.
-            LearnerBehind: it has not caught up yet; a repetition may succeed.
+            LearnerBehind: it has not caught up yet; a retry may succeed.
         """
         ...
 
     def replace(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Let a voter that lost its disk, and runs again, come back as a new member in its own place.
+        """Replace a voter that lost its disk, and is running again, with a new member at the same address.
 
-        Returns when the new one has its vote. The leader does this by itself a few times a day, unless
+        Returns when the new member is a voter. The leader does this automatically, at most a few times a day, unless
         `Config.replace_lost_members` is off.
 
         Raises:
             UnknownMember: it does not belong to the group.
             InvalidArgument: it has not lost its disk, as far as the leader knows.
-            Timeout: it has not caught up yet; it goes on.
+            Timeout: it has not caught up yet; the replacement continues.
         """
         ...
 
     def demote(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Take a voter's vote; it follows on.
+        """Turn a voter into a learner.
 
         Raises:
             UnknownMember: it does not belong to the group.
@@ -337,7 +337,7 @@ class Members(Protocol):
         ...
 
     def remove(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Take a member out of the group for good. A leader that removes itself hands leadership over.
+        """Remove a member permanently. A leader that removes itself hands over leadership.
 
         Raises:
             UnknownMember: it does not belong to the group.
@@ -345,7 +345,7 @@ class Members(Protocol):
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Several changes as one, through a joint configuration; returns when that is left again.
+        """Apply several changes as one, through a joint configuration. Returns when the group has left it.
 
         Raises:
             UnknownMember, AlreadyMember, NotALearner, LearnerBehind: as the single changes.
@@ -353,7 +353,7 @@ class Members(Protocol):
         ...
 
     def take_snapshot(self, *, timeout: float | None = None) -> int:
-        """Take a snapshot of this member's state now; returns the index that a durable one covers. Any member.
+        """Take a snapshot now, on any member. Returns the last index that a durable snapshot covers.
 
         Raises:
             InvalidArgument: the state machine cannot be dumped.
@@ -364,11 +364,11 @@ class Members(Protocol):
 
 @runtime_checkable
 class LeaseProvider(Protocol):
-    """What an engine must tell so that others can lean a lease on it. Reading the properties never raises."""
+    """An engine that exposes enough for a coordinator to keep a lease. Reading the properties never raises."""
 
     @property
     def lease_duration_ns(self) -> int:
-        """How long one confirmation by a quorum is worth; 0 where leases are not to be had."""
+        """The lease that one quorum confirmation grants; 0 if leases are unavailable."""
         ...
 
     @property
@@ -378,14 +378,14 @@ class LeaseProvider(Protocol):
 
     @property
     def last_quorum_ack_ns(self) -> int:
-        """An instant of the lease clock, not after the sending of what a quorum last answered; 0 = none to lean on."""
+        """A lower bound on when the message last acknowledged by a quorum was sent (lease clock); 0 if none."""
         ...
 
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:
-        """Have `fn` called after each loss of leadership; returns what takes it back.
+        """Call `fn` after each loss of leadership. Returns a function that unregisters it.
 
-        `fn` may be a `Lease`, which can be called too: an engine with compiled leases of its own withdraws it without
-        a call, in the step that loses the leadership.
+        `fn` may be a `Lease`, which is callable. A compiled engine withdraws it directly, in the step that loses
+        leadership.
         """
         ...
 
@@ -399,5 +399,5 @@ class LeaseReader(Protocol):
         ...
 
     def lease_read(self, *, timeout: float | None = None) -> int:
-        """By the lease where it holds, else by a quorum; returns the applied index."""
+        """Fence a read by the lease if it is valid, else by a quorum. Returns the applied index."""
         ...

@@ -1,7 +1,7 @@
-"""The thread that Python lends to every engine, for events; `applying.py` has the one for state machines in Python.
+"""The Python thread that handles a host's events. `applying.py` has the thread for Python state machines.
 
-The host never calls into Python; this thread pulls. It ends soon after the host has stopped, and holds the host but not
-the engine. What a callback raises is logged and goes no further.
+The host never calls into Python, so this thread pulls. It ends soon after the host stops, and refers to the host but
+not to the engine. Exceptions from callbacks are logged and dropped.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT
 EVENT_SLOW_DISK = 7
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
-SLICE_NS = 500_000_000  # a thread looks this often whether it is still wanted; a notification wakes it before
+SLICE_NS = 500_000_000  # how often an idle thread checks whether it should end
 CLOSING_SLICE_NS = 10_000_000
 
 
-# Failures that one word does not explain.
+# Failures whose log message needs details.
 EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
     Code.DIVERGED: state_diverged,
     Code.RAISED: command_raised,
@@ -54,12 +54,12 @@ EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
 
 
 def slice_end_ns(lifecycle: Lifecycle) -> int:
-    """When a thread that waits for the host looks up again."""
+    """Return the deadline for a thread's next wait on the host."""
     return time.monotonic_ns() + (CLOSING_SLICE_NS if lifecycle.closing.is_set() else SLICE_NS)
 
 
 class Leadership:
-    """What a member's events mean: they are logged, and who asked is called back, in order, when it no longer leads."""
+    """Logs one member's events, and runs the registered callbacks in order when it loses leadership."""
 
     def __init__(
         self,
@@ -79,10 +79,10 @@ class Leadership:
         self._led_term = 0  # the term that this member is known to lead; 0 = none
         self._seen = (State.FOLLOWER, 0, 0)
         self._group = group
-        self._of_group = f" of group {group}" if group else ""  # a host's own needs no name
+        self._of_group = f" of group {group}" if group else ""  # messages do not name the first group
 
     def register(self, fn: Callable[[], None]) -> Callable[[], None]:
-        """Call `fn` after each loss of leadership, until the returned function is called, which may be done twice."""
+        """Call `fn` after each loss of leadership. Returns an idempotent function that unregisters it."""
         ticket = next(self._tickets)
         with self._lock:
             self._callbacks[ticket] = fn
@@ -94,7 +94,7 @@ class Leadership:
         return deregister
 
     def handle(self, kind: int, role: int, term: int, leader: int, code: int) -> None:
-        """One event of this group."""
+        """Handle one event of this group."""
         member = self._core.member_id
         if kind == EVENT_ROLE:
             self._role_changed(ROLES[role], term, leader)
@@ -177,7 +177,7 @@ class Leadership:
             tickets = list(self._callbacks)
         for ticket in tickets:
             with self._lock:
-                fn = self._callbacks.get(ticket)  # gone when an earlier callback took it back
+                fn = self._callbacks.get(ticket)  # an earlier callback may have unregistered it
             if fn is None:
                 continue
             try:
@@ -187,7 +187,7 @@ class Leadership:
 
 
 class EventPump(Leadership):
-    """Reads the events of a host, and hands each to the group that it is about; the first group's are its own."""
+    """Reads a host's events and dispatches each to its group. It handles those of the first group itself."""
 
     def __init__(
         self,
@@ -197,7 +197,7 @@ class EventPump(Leadership):
         *,
         further: Sequence[Leadership] = (),
     ) -> None:
-        """`further`: the groups behind the first, in their order."""
+        """`further` has the handlers of the groups after the first, in order."""
         super().__init__(core, lifecycle, follow)
         self._host = core
         self._groups = (self, *further)
@@ -216,5 +216,5 @@ class EventPump(Leadership):
             self._room.look()
             if last_look:
                 break
-        for one in self._groups:  # a leader that was stopped at once had no time to say so
+        for one in self._groups:  # a forced stop sends no event for the loss of leadership
             one.lose()

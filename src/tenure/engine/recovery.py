@@ -1,14 +1,14 @@
-"""A new cluster from what one member has on its disk, when the majority of the old one is lost for good.
+"""Builds a new cluster from one member's directory, after the old cluster has permanently lost its majority.
 
-No quorum can be asked, so what this member does not know is gone, and what it does know but was never acknowledged
-becomes committed. The new cluster has an identity of its own, so that nobody of the old one, should he come back, is
-ever taken for one of its members. Its only member is this one. The log and the snapshots are written anew under the new
-identity: with the same entries at the same places, except that the first one says that this member founded the group,
-that changes of the old group become empty, and that every snapshot names the new configuration. The promise bound is
-kept, so the member still waits out the longest promise that it ever made.
+No quorum can be asked. So entries that this member lacks are lost, and its uncommitted entries become committed. The
+new cluster has this one member and a new id, so a returning member of the old cluster is never admitted.
 
-The old files stay, in `before-recovery`. `exchange.py` lets the new ones take their place: a crash at any point leaves
-the old directory, the new one, or one that nobody opens until `recover` was called again.
+The log and snapshots are rewritten under the new id, with the same entries at the same indexes. There are three
+differences: the first entry names this member as the founder, old membership changes become empty entries, and
+snapshots carry the new configuration. The promise bound is kept, so the member still waits out its longest promise.
+
+The old files are kept in `before-recovery`, and `exchange.py` swaps the new ones in. A crash leaves the old directory,
+the new one, or one that cannot be opened until `recover` runs again.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ __all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
 logger = logging.getLogger("tenure.engine")
 
 BUILT = "recovered"
-COMPLETE, MOVED = exchange.COMPLETE, exchange.MOVED  # as programs written for former versions know them
+COMPLETE, MOVED = exchange.COMPLETE, exchange.MOVED  # kept for programs written for earlier releases
 KEPT = "before-recovery"
 ENTRY_NORMAL, ENTRY_FOUNDING = 0, 3
 BATCH_BYTES = 4 << 20
@@ -52,14 +52,14 @@ BATCH_BYTES = 4 << 20
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Survivor:
-    """What a directory holds that a new cluster may be made of.
+    """A summary of a directory from which a cluster could be recovered.
 
     Attributes:
         cluster_id: the cluster that it belongs to.
         member_id: the member that it belongs to.
-        last_index: where its log ends, and the term there: of several survivors, take the one where both are greatest.
-        last_term: compared before `last_index`.
-        commit_index: what it is known to be committed at least; 0 does not mean that nothing is.
+        last_index: the index of its last entry. Of several survivors, choose the greatest `(last_term, last_index)`.
+        last_term: the term of its last entry.
+        commit_index: a lower bound on the commit index; it may be 0 although entries are committed.
         promise_s: how long it will wait, at most, before it leads.
     """
 
@@ -82,11 +82,11 @@ class Recovered:
 
 
 def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
-    """What the directory holds. The log is read and found whole, and its torn tail cut, as at any start.
+    """Summarise the directory. As at any start, the log is verified and a torn tail is truncated.
 
     Raises:
         ForeignCluster: the directory is another member's.
-        StorageError: and its kinds: it cannot be relied on, or another process uses it.
+        StorageError: the directory is damaged, or another process uses it.
     """
     with opened(Path(directory), member_id) as log:
         return surveyed(log.recovered(), *owner(Path(directory)))
@@ -95,12 +95,12 @@ def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
 def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> Recovered:
     """Make a new cluster of this directory's member; `address` is where other members will reach it.
 
-    A name is resolved now: members tell each other numeric addresses, and dial no others.
+    A name in `address` is stored as it is, and resolved whenever it is dialled.
 
     Raises:
         ForeignCluster: the directory is another member's.
-        InvalidArgument: there is nothing in it, or `address` is none.
-        StorageError: and its kinds: it cannot be relied on, or another process uses it, or it is full.
+        InvalidArgument: there is nothing in it, or `address` is invalid.
+        StorageError: the directory is damaged, or another process uses it, or it is full.
     """
     folder = Path(directory)
     built = folder / BUILT
@@ -121,15 +121,15 @@ def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> 
 
 
 def pending(directory: str | os.PathLike[str]) -> bool:
-    """Whether a recovery was cut off where only its continuation makes a whole directory again."""
+    """Whether an interrupted recovery must be finished before the directory can be used."""
     return exchange.pending(Path(directory), BUILT)
 
 
 def survivor(directory: str | os.PathLike[str]) -> int:
-    """The member that a directory belongs to, also while a recovery of it was cut off.
+    """Return the id of the directory's member, even after an interrupted recovery.
 
     Raises:
-        StorageError: nobody, or that cannot be known.
+        StorageError: the directory has no member, or its identity is unreadable.
     """
     folder = Path(directory)
     return owner(folder / BUILT if pending(folder) else folder)[1]
@@ -139,7 +139,7 @@ def owner(folder: Path) -> tuple[uuid.UUID, int]:
     """The cluster and the member that a directory belongs to.
 
     Raises:
-        StorageError: nobody, or that cannot be known.
+        StorageError: the directory has no member, or its identity is unreadable.
     """
     found = identity_of(folder)
     if found is None:
@@ -149,7 +149,7 @@ def owner(folder: Path) -> tuple[uuid.UUID, int]:
 
 @contextlib.contextmanager
 def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
-    """The directory's log, and with it its lock."""
+    """Open the directory's log, which also locks the directory."""
     cluster_id, found = owner(folder)
     if found != member_id:
         raise ForeignCluster(
@@ -163,7 +163,7 @@ def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
 
 
 def surveyed(groups: dict[int, RecoveredGroup], cluster_id: uuid.UUID, member_id: int) -> Survivor:
-    """The numbers of the directory's group."""
+    """Summarise the directory's first group."""
     last_index, last_term = last_of(groups[min(groups)]) if groups else (0, 0)
     if last_index == 0:
         raise InvalidArgument("the log is empty: there is nothing to recover", field="directory")
@@ -209,7 +209,7 @@ def build(
 def copy_snapshots(
     number: int, group: RecoveredGroup, member_id: int, old: SnapshotFolder, new: SnapshotFolder
 ) -> None:
-    """Every snapshot that is whole and that the log joins; one at least, where the log has lost its beginning."""
+    """Copy every intact snapshot that matches the log. A compacted log needs at least one."""
     base = 0 if group.snapshot is None else group.snapshot.index
     terms = {entry.index: entry.term for entry in group.entries}
     if group.snapshot is not None:
@@ -223,19 +223,19 @@ def copy_snapshots(
             old.copy(number, index, term, new, Snapshot(index, term, voters=(member_id,)))
             copied += 1
         except CorruptLog as error:
-            logger.warning("%s is passed over: it is damaged at offset %d", error.path, error.offset)
+            logger.warning("%s is skipped: it is damaged at offset %d", error.path, error.offset)
             damage = error
     if base and not copied:
-        raise damage or StorageError("the snapshot that the log continues is not there")
+        raise damage or StorageError("the snapshot that the log starts from is missing")
 
 
 def copy_log(number: int, group: RecoveredGroup, member_id: int, log: WriteAheadLog) -> None:
-    """The log as it is, without changes of the old group."""
+    """Copy the log, without the old group's membership changes."""
     if group.snapshot is not None:
         log.add_snapshot(number, group.snapshot.index, group.snapshot.term, voters=(member_id,))
     hard = group.hard
     nonce = secrets.randbits(64) | 1
-    # What it once acknowledged and has not any more is part of what is given up.
+    # Recovery gives up entries that the member once acknowledged but no longer has.
     log.add(number, hard=(hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, nonce, 0, 0))
     batch: list[tuple[int, int, bytes, int]] = []
     size = 0
@@ -251,7 +251,7 @@ def copy_log(number: int, group: RecoveredGroup, member_id: int, log: WriteAhead
 
 
 def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, bytes, int]:
-    """The entry as the new cluster has it: a change of the old group is nothing to it."""
+    """Rewrite an entry for the new cluster. Old membership changes become empty entries."""
     if entry.kind == ENTRY_FOUNDING:
         return entry.term, entry.index, founding_payload(nonce, (member_id,)), ENTRY_FOUNDING
     if entry.kind != ENTRY_NORMAL:
@@ -260,6 +260,6 @@ def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, byte
 
 
 def finish(folder: Path) -> Recovered:
-    """Let the new files take the place of the old ones. The caller holds the lock."""
+    """Swap the new files in. The caller holds the lock."""
     about = exchange.exchange(folder, BUILT)
     return Recovered(uuid.UUID(about["cluster_id"]), about["member_id"], about["base_index"], folder / about["kept"])

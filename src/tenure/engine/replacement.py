@@ -1,15 +1,13 @@
-"""How a voter that lost its disk comes back: as a new member, in place of the old one (docs/lease-safety.md, rule 10).
+"""Replaces a voter that lost its disk with a new member (docs/lease-safety.md, rule 10).
 
-The leader does it, step by step, each of which the group's configuration remembers, so that the next leader goes on
-where this one ended:
+The leader does this in two steps. Each is recorded in the configuration, so the next leader can continue:
 
-    a voter says that it is blank -> a learner is added at its address, and the blank host is told that it is that one
-    the learner has caught up     -> one change removes the voter and gives the learner its vote
+1. A voter reports that it is blank. The leader adds a learner at its address and gives the host that id.
+2. The learner has caught up. One change removes the old voter and promotes the learner.
 
-The group never has fewer copies than before, and the old id never votes again. So it is safe to let it happen by
-itself: a member started on an empty directory by mistake has lost nothing either, for the old one was no longer in use.
-A disk that is lost again and again, though, would use up ids, and hides a fault: after MOST_A_DAY replacements an
-operator has to ask for the next.
+The group never has fewer copies than before, and the old id never votes again, so this is safe to automate. Starting a
+member on an empty directory by mistake loses nothing either, because its old directory was out of use. But repeated
+losses would use up ids and hide a fault, so after MOST_A_DAY replacements an operator must ask for the next.
 """
 
 from __future__ import annotations
@@ -52,7 +50,7 @@ class ChangeMembers(Protocol):
 
 
 class Replacer:
-    """Replaces voters that lost their disks while this member leads. Any thread; the work is done by one of its own."""
+    """Replaces voters that lost their disks, while this member leads. Thread-safe; it works on its own thread."""
 
     def __init__(
         self,
@@ -64,7 +62,7 @@ class Replacer:
         *,
         by_itself: bool,
     ) -> None:
-        """`configuration` and `change` are the engine's; `by_itself`: the operator need not ask."""
+        """`configuration` and `change` are the engine's. `by_itself` enables automatic replacement."""
         self._core = core
         self._lifecycle = lifecycle
         self._membership_status = membership_status
@@ -75,26 +73,26 @@ class Replacer:
         self._running = False
         self._asked: set[int] = set()  # by an operator
         self._given: dict[tuple[int, int], int] = {}  # (voter, instance of its blank process) -> new id
-        self._seen: dict[int, float] = {}  # who took, or is to take, a voter's place, and since when that is known
+        self._seen: dict[int, float] = {}  # id of a replacement -> when it was first seen
         self._begun_s: collections.deque[float] = collections.deque(maxlen=MOST_A_DAY)
 
     def ask(self, id: int) -> None:
-        """Replace this voter although the operator has to ask for it.
+        """Replace this voter at an operator's request, even if automatic replacement is off or exhausted.
 
         Raises:
             InvalidArgument: it has not lost its disk, as far as this member knows.
         """
         if id not in self._lost(self._configuration()):
             raise InvalidArgument(
-                f"member {id} does not say that it has lost its disk: start it, with an empty directory; "
-                "where its machine is gone, add a new member and remove this one",
+                f"member {id} has not reported that it has lost its disk: start it with an empty directory; if its "
+                "machine is gone, add a new member and remove this one",
                 field="id",
             )
         self._asked.add(id)
         self.look()
 
     def look(self) -> None:
-        """Begin, if there is anything to do. Returns at once."""
+        """Start the worker thread if this member leads. Does not wait."""
         if not self._leads() or self._lifecycle.closing.is_set():
             return
         with self._lock:
@@ -105,7 +103,7 @@ class Replacer:
 
     @property
     def notices(self) -> tuple[Notice, ...]:
-        """Whom only an operator can have replaced now."""
+        """A notice for each lost member that waits for an operator because the daily limit is reached."""
         if not self._by_itself or not self._leads() or not self._is_exhausted():
             return ()
         waiting = [
@@ -115,8 +113,8 @@ class Replacer:
             Notice(
                 "replacements_used_up",
                 (id,),
-                f"member {id} is not replaced by itself: {MOST_A_DAY} members lost their disks within a day; find out "
-                f"why, then ask for it by {self._membership_status.remedies.replace.format(id=id)}",
+                f"member {id} is not replaced automatically: {MOST_A_DAY} members lost their disks within a day; "
+                f"find out why, then replace it with {self._membership_status.remedies.replace.format(id=id)}",
             )
             for id in waiting
         )
@@ -140,13 +138,13 @@ class Replacer:
                     logger.info("a member is not replaced yet: %s", error)
                 self._lifecycle.rest(PAUSE_S)
         except Exception:
-            logger.exception("lost members are not replaced")
+            logger.exception("replacing lost members failed")
         finally:
             with self._lock:
                 self._running = False
 
     def _step(self) -> bool:
-        """One look at everybody; whether there is anything left to do."""
+        """Advance every replacement by one step. Returns whether work remains."""
         group = self._configuration()
         lost = self._lost(group)
         places = places_of(group)
@@ -162,7 +160,7 @@ class Replacer:
         return bool(places_of(self._configuration()) or any(self._may(id) for id in self._lost(self._configuration())))
 
     def _hand_place(self, voter: int, successor: int) -> None:
-        """One change, so that the group never has a vote more or less."""
+        """Swap the voter for its successor in one change, so that the number of voters stays the same."""
         votes = self._configuration().member(successor)
         promotion = [] if votes is None or votes.voter else [MemberChange(Change.PROMOTE, successor)]
         self._change([MemberChange(Change.REMOVE, voter), *promotion], timeout=STEP_S)
@@ -175,7 +173,7 @@ class Replacer:
         )
 
     def _lost(self, group: Membership) -> dict[int, int]:
-        """The voters that say so, with the instance of each process."""
+        """Return the voters that report a lost disk, each with its process instance."""
         others = self._membership_status.report.others
         return {
             id: others[id].instance
@@ -187,17 +185,17 @@ class Replacer:
         return id in self._asked or (self._by_itself and not self._is_exhausted())
 
     def _take_in(self, group: Membership, id: int, instance: int, places: dict[int, int]) -> bool:
-        """Add a learner at the address of a blank voter; whether it was done."""
+        """Add a learner at the address of a blank voter. Returns whether it was added."""
         known = group.member(id)
         if known is None or known.address is None or not self._may(id):
             return False
         orphans = [successor for successor, voter in places.items() if voter == id]
         if any(time.monotonic() - self._seen[one] < SETTLED_S for one in orphans):
-            return False  # another leader added it, and the host may be about to take that name
+            return False  # another leader added it, and the host may be about to take that id
         new = max(self._core_ids(group)) + 1
         self._change(
             [
-                # added for a process that is gone: an id that may have promised something is nobody else's
+                # added for a process that is gone; an id that may have made promises is never reused
                 *(MemberChange(Change.REMOVE, one) for one in orphans),
                 MemberChange(Change.ADD_LEARNER, new, known.address),
             ],
@@ -233,10 +231,10 @@ class Replacer:
 
 
 def places_of(group: Membership) -> dict[int, int]:
-    """Members at the address of a voter that was there before, by id, with that voter: they are to take its place."""
+    """Map each replacement to the voter that it replaces: the earlier voter at the same address."""
     found: dict[int, int] = {}
     voters: dict[str, int] = {}
-    for one in group.members:  # by id: the later one is the one that lives
+    for one in group.members:  # sorted by id, so the replacement comes later
         if one.address in voters:
             found[one.id] = voters[one.address]
         elif one.voter and one.address is not None:

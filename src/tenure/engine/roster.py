@@ -1,15 +1,15 @@
-"""The file `members` of a data directory: who the group began with, and where everybody who was ever in it is found.
+"""The file `members` of a data directory: the group's initial configuration and its address book.
 
-The log says how the group changed. What the log cannot say is what the changes begin from: the *base*, the
-configuration at `base_index`, which is 0 for a group that was started in the ordinary way. Changes in the log at or
-below the base are part of it and count no more. The *book* has one entry for each member that was ever known, with the
-index of the log at which it came, and the number of its start that told its address; who was removed stays in the book
-without an address, because an id is never used again. The log repeats itself after a restart, so an entry is replaced
-only by one of a later index or, beside one index, of a later start.
+The log records membership changes, but not the configuration that they start from. That is the *base*: the
+configuration at `base_index`, which is 0 unless the group was recovered or converted. Changes at or below that index
+are already part of the base.
 
-A roster is a value: changes make a new one. `write` replaces the file as a whole (temporary name, sync, rename, sync of
-the directory), so a reader of any process finds the old roster or the new one. The file is JSON, for people to read;
-one that was damaged, or edited, does not fit its checksum and is refused.
+The *book* has an entry for every member ever known, with the log index that added it and the number of the start that
+announced its address. A removed member stays in the book without an address, because ids are never reused. The log is
+replayed after a restart, so an entry is replaced only by one with a greater `(index, start)`.
+
+A roster is immutable. `write` replaces the file atomically, so any process reads either the old roster or the new one.
+The file is readable JSON with a checksum, so a damaged or edited file is refused.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ MAX_ADDRESS_CHARACTERS = 512
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RosterEntry:
-    """Where a member was found as of an index of the log; without an address: it was removed, or never had one.
+    """A member's address as of a log index. The address is None if the member was removed or never had one.
 
-    `start`: which of its starts told that address; 0: others did.
+    `start` is the number of the member's start that announced the address, or 0 if it came from elsewhere.
     """
 
     id: int
@@ -60,14 +60,14 @@ class RosterEntry:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Roster:
-    """What `members` holds. Sorted by id where there is an order; checked when it is made.
+    """The contents of the file `members`, sorted by id and validated on construction.
 
     Attributes:
         cluster_id: the cluster that the directory belongs to.
-        base_voters: who voted at `base_index`.
-        base_learners: who only followed there.
+        base_voters: the voters at `base_index`.
+        base_learners: the learners at `base_index`.
         base_index: changes in the log up to here are part of the base.
-        entries: the book.
+        entries: the address book.
         groups: how many groups the directory's host has.
 
     Raises:
@@ -87,11 +87,13 @@ class Roster:
         if not self.base_voters:
             raise InvalidArgument("members: a group begins with at least one voter", field="base_voters")
         if len(set(everybody)) != len(everybody) or not all(map(is_id, everybody)):
-            raise InvalidArgument(f"members: {everybody} are not different ids above 0", field="base_voters")
+            raise InvalidArgument(f"members: {everybody} are not distinct ids above 0", field="base_voters")
         if book != sorted(set(book)) or not all(map(is_id, book)):
-            raise InvalidArgument(f"members: the book's ids, {book}, are not different and in order", field="entries")
+            raise InvalidArgument(
+                f"members: the ids in the address book, {book}, are not distinct and sorted", field="entries"
+            )
         if self.base_index < 0 or any(one.index < 0 or one.start < 0 for one in self.entries):
-            raise InvalidArgument("members: an index is not below 0", field="base_index")
+            raise InvalidArgument("members: an index must not be negative", field="base_index")
         if self.groups < 1:
             raise InvalidArgument("members: a host has at least one group", field="groups")
 
@@ -106,16 +108,16 @@ class Roster:
         )
 
     def entry(self, id: int) -> RosterEntry | None:
-        """What the book has of a member."""
+        """Return a member's entry in the address book."""
         return next((one for one in self.entries if one.id == id), None)
 
     @property
     def addresses(self) -> dict[int, str]:
-        """Where members are found, by id; those that were removed are not among them."""
+        """The addresses by id, without removed members."""
         return {one.id: one.address for one in self.entries if one.address is not None}
 
     def with_entry(self, id: int, address: str | None, index: int, start: int = 0) -> Roster:
-        """The roster once the entry at `index` gives the member this address; itself if it knows as much already."""
+        """Return a roster with this address for the member, or `self` if its entry is at least as new."""
         known = self.entry(id)
         if known is not None and (known.index, known.start) >= (index, start):
             return self
@@ -130,7 +132,7 @@ def is_id(id: object) -> bool:
 
 
 def roster_json(roster: Roster) -> dict[str, Any]:
-    """The roster as it stands in the file, and as one member tells it to another."""
+    """Convert a roster to the JSON form used in the file and between members."""
     return {
         "cluster_id": str(roster.cluster_id),
         "base_index": roster.base_index,
@@ -162,20 +164,20 @@ def parse_roster(table: Any) -> Roster:
 
 
 def check_address(address: object) -> None:
-    """None, or a text of a sensible length; whether anybody can be reached there is not asked."""
+    """Check that `address` is None or a string of reasonable length. Reachability is not checked."""
     if address is not None and not (isinstance(address, str) and len(address) <= MAX_ADDRESS_CHARACTERS):
-        raise TypeError(f"{address!r} is no address")
+        raise TypeError(f"{address!r} is not an address")
 
 
 def whole(value: object) -> int:
-    """A whole number that is no boolean."""
+    """Check that `value` is an integer and not a boolean, and return it."""
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{value!r} is not a whole number")
     return value
 
 
 def checksum(table: dict[str, Any]) -> str:
-    """Of the canonical form."""
+    """Return the SHA-256 of the table's canonical JSON form."""
     return hashlib.sha256(json.dumps(table, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
 
 
@@ -202,7 +204,7 @@ def read(directory: str | os.PathLike[str]) -> Roster | None:
                 f"{path} was written by a newer tenure", path=str(path), found=version, supported=FORMAT_VERSION
             )
         if found["checksum"] != checksum(found["roster"]):
-            raise ValueError("its checksum does not fit")
+            raise ValueError("its checksum does not match")
         return parse_roster(found["roster"])
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise StorageError(f"{path} is damaged: {error}", path=str(path)) from None
@@ -212,7 +214,7 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
     """Replace the roster of a data directory, durably unless `sync` is off. Only the directory's owner writes.
 
     Raises:
-        StorageError: it could not be made durable; the old one stands, or the new one.
+        StorageError: it could not be made durable; the file has either its old or its new contents.
     """
     table = roster_json(roster)
     text = json.dumps({"version": FORMAT_VERSION, "checksum": checksum(table), "roster": table}, indent=1) + "\n"
@@ -220,10 +222,10 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
 
 
 def replace_file(path: Path, text: str, *, sync: bool = True) -> None:
-    """Replace a small file as a whole, durably unless `sync` is off.
+    """Replace a small file atomically, and durably unless `sync` is off.
 
     Raises:
-        StorageError: it could not be made durable; the old one stands, or the new one.
+        StorageError: it could not be made durable; the file has either its old or its new contents.
     """
     temporary = path.with_name(f"{path.name}.new")
     try:
@@ -242,7 +244,7 @@ def replace_file(path: Path, text: str, *, sync: bool = True) -> None:
 
 
 def make_parents(directory: str | os.PathLike[str]) -> None:
-    """Make the folders above a data directory, as durable as what will stand in it.
+    """Durably create the missing parents of a data directory.
 
     Raises:
         StorageError: one could not be made.

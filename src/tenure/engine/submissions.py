@@ -1,7 +1,7 @@
-"""`Submissions`: what every call of an engine does around the core, whether a thread waits for it or an event loop.
+"""`Submissions`: the steps that an engine's blocking and asyncio calls share.
 
-Arguments are checked here, time limits become instants, and codes become errors. `NativeEngine` and its `aio` share
-one; while either is held, the engine is not forgotten. Any thread.
+It validates arguments, turns timeouts into deadlines, and turns codes into errors. `NativeEngine` and its `aio` share
+one instance, so a reference to either keeps the engine open. Thread-safe.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ NO_DEADLINE = -1
 
 
 class Submissions:
-    """The way into the core of one member.
+    """Submits calls to the core of one member.
 
     Attributes:
-        attempt_s: how long a quorum read waits before it is put anew, under a new id.
-        retry_s: how long to wait before asking again what was refused for now.
+        attempt_s: how long a quorum read waits before it is sent again, under a new id.
+        retry_s: how long to wait before retrying after a temporary refusal.
         try_lease_read: the compiled fence.
     """
 
@@ -54,17 +54,17 @@ class Submissions:
 
     @property
     def leader(self) -> int | None:
-        """The member that this one takes for the leader; a hint, never a proof."""
+        """The id of the presumed leader. This is only a hint."""
         if self._lifecycle.closing.is_set() or self._lifecycle.forked:
             return None
         return self._core.gauges()["leader"] or None
 
     def check(self) -> None:
-        """Pass while the engine may be used; raises `Closed` or `ForkedProcess`."""
+        """Raise `Closed` or `ForkedProcess` if the engine cannot be used."""
         self._lifecycle.check()
 
     def command(self, data: bytes | bytearray | memoryview) -> bytes:
-        """`data` as a command: bytes, not empty, for an empty entry is the core's own."""
+        """Convert `data` to bytes. It must not be empty, because empty entries are reserved for the core."""
         command = data if isinstance(data, bytes) else bytes(memoryview(data))
         if not command:
             raise refuse("data", "a command has at least one byte")
@@ -79,13 +79,13 @@ class Submissions:
         return timeout_s
 
     def member(self, target: int | None) -> int:
-        """The target of a hand-over as the core takes it."""
+        """Convert the target of a leadership transfer to the core's form."""
         return 0 if target is None else check_member_id("target", target)
 
     def error(
         self, call: Call, code: int, leader: int = 0, *, size_bytes: int = 0, index: int = 0, value: bytes | None = None
     ) -> TenureError:
-        """The error for a code; while the engine closes, a member that takes no more is `Closed`, not failed."""
+        """Return the error for a code. While the engine closes, report `Closed` instead of a failure without cause."""
         failed = self._outcomes.error(call, code, leader, size_bytes=size_bytes, index=index, value=value)
         if self._lifecycle.closing.is_set() and failed.code == "member_failed" and failed.details["cause"] is None:
             return Closed("the engine is closed")
@@ -96,7 +96,7 @@ class Submissions:
         return Timeout(f"no quorum confirmed in time{self._outcomes.because()}")
 
     def verify(self, outcome: Outcome) -> None:
-        """Judge a confirmed read: the answer came while this member led, or was elected since the call began."""
+        """Raise `NotLeader` unless this member led when the read was confirmed."""
         leader = outcome[3]
         if leader != self._core.member_id:
             raise NotLeader(
@@ -104,7 +104,7 @@ class Submissions:
             )
 
     def successor(self, term: int, target: int | None) -> int | None:
-        """Who leads after a hand-over in `term`; None while nobody is known to."""
+        """Return the leader after a transfer that began in `term`, or None while it is unknown."""
         self.check()
         gauges = self._core.gauges()
         leader = gauges["leader"]
@@ -131,7 +131,7 @@ class Submissions:
         ended = asyncio.Event()
 
         def tell() -> None:
-            with contextlib.suppress(RuntimeError):  # the event loop is closed: nobody waits any more
+            with contextlib.suppress(RuntimeError):  # the event loop is closed, so the caller is gone
                 loop.call_soon_threadsafe(ended.set)
 
         lifecycle.begin(graceful=graceful, limit_s=grace_s)
@@ -148,7 +148,7 @@ class Submissions:
                 raise lifecycle.stuck() from None
 
     def deadline_ns(self, timeout_s: float | None) -> int:
-        """The instant at which the time limit of a call that begins now ends.
+        """Return the deadline of a call that begins now.
 
         Raises:
             Timeout: it is not above 0.
@@ -164,21 +164,21 @@ class Submissions:
         try:
             outcome = self._core.call(kind, data, argument, deadline_ns)
         except Overloaded:
-            self._lifecycle.check()  # a host that is being closed takes nothing either
+            self._lifecycle.check()  # a closing host also refuses with Overloaded
             raise
         if outcome is None:
             raise timed_out(call)
         return outcome
 
     def pause(self, deadline_ns: int) -> None:
-        """Wait a little before asking again, or until somebody closes the engine."""
+        """Wait briefly before a retry. Raises `Closed` if the engine closes meanwhile."""
         left_s = self.retry_s if deadline_ns < 0 else (deadline_ns - time.monotonic_ns()) / 1e9
         if self._lifecycle.closing.wait(min(self.retry_s, max(0.0, left_s))):
             raise Closed("the engine is closed")
 
 
 def repetition(repeatable: bool, once: bool) -> int:
-    """Whether a command may be made again, as the core takes it: `DeliverArgument` of `_host/forwarder.pxd`."""
+    """Encode whether a command may be resent, as `DeliverArgument` of `_host/forwarder.pxd`."""
     return 2 if once else int(repeatable)
 
 

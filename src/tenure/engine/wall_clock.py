@@ -1,4 +1,4 @@
-"""Whether this machine's wall clock is right, as far as its group can tell."""
+"""Warns when this machine's wall clock differs from the group's date."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
     way = "ahead of" if ahead_ms > 0 else "behind"
     message = (
         f"the clock of member {member_id}'s machine is {abs(ahead_ms) / 1000:.1f} s {way} the date that the members "
-        "agree on: set it, or see why its time service does not; TTLs and locks do not go by it, unless all machines "
-        "are started anew at once"
+        "agree on: set it, or check its time service; TTLs and locks do not depend on it unless all machines reboot "
+        "at once"
     )
     return (Notice("clock", (member_id,), message),)

@@ -1,4 +1,4 @@
-"""The simulator and the judges: clusters from one seed, histories of operations, and whether those are linearizable.
+"""A deterministic cluster simulator, operation histories, and a linearizability checker.
 
 Public: use it to test your own deployments and your own histories. `docs/simulator.md` says how.
 """

@@ -1,8 +1,7 @@
 """`python -m tenure.sim [run | long | guards] ...`: the simulator from a shell.
 
-`run` and `long` play seed after seed, with a line of progress, and say what they covered in the end; a seed that fails
-is made small and printed as a scenario. `run` is what is meant when no command is given. `--profile random` draws
-another world for every seed. `guards` prints the guard table.
+`run` (the default) and `long` run one seed after another and then print their coverage. A failing seed is shrunk and
+printed as a scenario. `--profile random` draws a different profile for every seed. `guards` prints the guard table.
 """
 
 from __future__ import annotations
@@ -67,11 +66,11 @@ class Progress:
 
     @property
     def seconds(self) -> float:
-        """Since the beginning."""
+        """The time since the start."""
         return max(time.perf_counter() - self.begun, 1e-9)
 
     def show(self, seed: int, coverage: Coverage) -> None:
-        """Say how far it is, unless that was said just now."""
+        """Show the progress, unless it was shown a moment ago."""
         if self.seconds < self.next_s:
             return
         self.next_s = self.seconds + self.every_s
@@ -81,7 +80,7 @@ class Progress:
         print(line, end="\r" if self.live else "\n", file=sys.stderr, flush=True)
 
     def end(self) -> None:
-        """Leave the line standing."""
+        """Finish the progress line."""
         if self.live:
             print(file=sys.stderr)
 
@@ -109,7 +108,7 @@ def finish(progress: Progress, coverage: Coverage, first: int, last: int, chosen
 
 
 def play(seed: int, profile: Profile, chosen: argparse.Namespace) -> SimulationReport:
-    """One seed."""
+    """Run one seed."""
     off = [name for name in chosen.guards_off.split(",") if name]
     workload = named(chosen.workload) if chosen.workload else None
     simulation = Simulation(
@@ -119,7 +118,7 @@ def play(seed: int, profile: Profile, chosen: argparse.Namespace) -> SimulationR
 
 
 def show(report: SimulationReport, chosen: argparse.Namespace) -> None:
-    """What was found, and the scenario that is left of it."""
+    """Print the violations and the shrunk scenario."""
     print(report.explain(), flush=True)
     if not chosen.shrink_seconds or not report.violations:
         return
@@ -132,7 +131,7 @@ def show(report: SimulationReport, chosen: argparse.Namespace) -> None:
 
 
 def run(chosen: argparse.Namespace) -> int:
-    """The seeds that were asked for."""
+    """Run the requested seeds."""
     profile_of = world(chosen.profile, assignments(chosen.set))
     coverage, progress = Coverage(), Progress(5.0)
     seed = chosen.seeds.start
@@ -149,7 +148,7 @@ def run(chosen: argparse.Namespace) -> int:
 
 
 def long(chosen: argparse.Namespace) -> int:
-    """Seed after seed until every target is reached."""
+    """Run seeds until every coverage target is reached."""
     profile_of = world(chosen.profile, assignments(chosen.set))
     coverage, progress = Coverage(), Progress(10.0)
     seed = chosen.seeds.start
@@ -170,7 +169,7 @@ def long(chosen: argparse.Namespace) -> int:
 
 
 def guards(chosen: argparse.Namespace) -> int:
-    """The guard table, row by row as it is judged."""
+    """Print the guard table, each row as soon as it is ready."""
 
     def show_row(row: Row) -> None:
         print(render_row(row), flush=True)
@@ -189,15 +188,15 @@ def guards(chosen: argparse.Namespace) -> int:
 def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
     """The options of every command that plays seeds."""
     parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM], default=profile)
-    parser.add_argument("--operations", type=int, default=operations, help="of the clients, for each seed")
+    parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
     parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"of {', '.join([*GUARDS, *PLANTED])}")
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=INTEGER", help="change the profile")
-    parser.add_argument("--no-invariants", action="store_true", help="let the history alone find what is wrong")
+    parser.add_argument("--no-invariants", action="store_true", help="check only the clients' history")
     parser.add_argument("--workload", default="", metavar="MODULE:NAME", help="a state machine of your own")
     parser.add_argument("--trace", action="store_true", help="print the last events before a violation")
-    parser.add_argument("--json", metavar="FILE", help="write what was covered")
+    parser.add_argument("--json", metavar="FILE", help="write the coverage to this file")
     parser.add_argument(
-        "--shrink-seconds", type=float, default=20.0, help="for making a failing run small; 0 = leave it as it is"
+        "--shrink-seconds", type=float, default=20.0, help="time limit for shrinking a failing run; 0: do not shrink"
     )
 
 
@@ -206,13 +205,15 @@ def main(arguments: list[str] | None = None) -> int:
     given = list(sys.argv[1:] if arguments is None else arguments)
     parser = argparse.ArgumentParser(prog="python -m tenure.sim", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
-    one = commands.add_parser("run", help="play the seeds that you name")
-    one.add_argument("--seeds", type=seeds, default=range(1, 11), metavar="A:B", help="A, or A up to but without B")
-    one.add_argument("--keep-going", action="store_true", help="do not end at the first seed with a violation")
+    one = commands.add_parser("run", help="run the given seeds")
+    one.add_argument(
+        "--seeds", type=seeds, default=range(1, 11), metavar="A:B", help="seed A, or A up to but excluding B"
+    )
+    one.add_argument("--keep-going", action="store_true", help="continue after a seed with a violation")
     add_world(one, "swarm", 20_000)
-    many = commands.add_parser("long", help="play seed after seed until every target of coverage is reached")
+    many = commands.add_parser("long", help="run seeds until every coverage target is reached")
     many.add_argument("--seeds", type=seeds, default=range(1, 2), metavar="A", help="the first seed")
-    many.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up then")
+    many.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
     add_world(many, RANDOM, 5_000)
     judged = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
     judged.add_argument("--only", default="", metavar="H01,...", help="these hazards")

@@ -1,11 +1,11 @@
-"""What a set of runs went through: the simulator's counters, added up, and the few of them that say how hard it was.
+"""Adds up the simulator's counters over many runs, to show which situations the runs covered.
 
     coverage = Coverage()
     coverage.add(report)
     print(coverage.table())
 
-A run in which nothing was found proves little unless it met what it was made for. `TARGETS` are the numbers that a long
-run of this project has to reach.
+A run without violations proves little unless it reached the hard cases. `TARGETS` are the counts that a long run must
+reach.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Coverage:
         self.violations = 0
 
     def add(self, report: SimulationReport) -> None:
-        """Count a run in."""
+        """Add a run's counters."""
         self.counters.update(report.counters)
         self.runs += 1
         self.simulated_ns += report.simulated_ns
@@ -83,7 +83,7 @@ class Coverage:
         return 100 * self.counters["lease_reads"] / self.reads if self.reads else 0.0
 
     def reached(self, name: str) -> float:
-        """The number that a target is about."""
+        """Return the count for a target."""
         return self.lease_read_percent if name == "lease_read_percent" else self.counters[name]
 
     def lacking(self, targets: Mapping[str, int] = TARGETS) -> dict[str, int]:
@@ -91,7 +91,7 @@ class Coverage:
         return {name: wanted for name, wanted in targets.items() if self.reached(name) < wanted}
 
     def table(self, targets: Mapping[str, int] | None = None) -> str:
-        """The marks, one a line, with what was wanted of each."""
+        """Format the headline counters, one per line, with their targets."""
         rows = [("runs", str(self.runs), ""), ("simulated seconds", f"{self.simulated_ns / 1e9:.0f}", "")]
         for label, name in MARKS.items():
             wanted = (targets or {}).get(name)

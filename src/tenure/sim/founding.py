@@ -2,10 +2,10 @@
 
     python -m tenure.sim.founding
 
-Every order of messages is visited; each may come late, often, or never. Judged in every state: no second group is
-committed beside the first; no leader lacks what was committed; and the group is not stuck: if nothing more goes wrong,
-the members that are left elect a leader that commits. With a rule left out something fails, and a shortest way there is
-told.
+The search visits every order of messages; each may arrive late, repeatedly or never. It checks three things in every
+state. No second group is committed. No leader lacks a committed entry. And the group is not stuck: without further
+faults, the remaining members elect a leader that commits. With a rule left out, a check fails and a shortest trace is
+printed.
 
 The rules are those of `_raft/admission.pyx`. Pre-vote is left out, so more can happen here than there.
 """
@@ -27,10 +27,10 @@ MAJORITY = 2
 FOLLOWER, CANDIDATE, LEADER = range(3)
 NOBODY = -1
 
-# What can be left out, and what that is.
+# The rules that can be left out, and what happens then.
 RULES: dict[str, str] = {
     "all": "a majority of the founders is enough, for any candidate",
-    "echo": "a founding vote that was given to a former life of the candidate counts",
+    "echo": "a founding vote that was given to an earlier incarnation of the candidate counts",
     "blank": "a voter that has neither voted nor stored anything votes and follows like any other",
 }
 
@@ -38,7 +38,7 @@ RULES: dict[str, str] = {
 class Log(NamedTuple):
     """A log that is not empty: whose founding entry it begins with, and the term it ends in."""
 
-    group: tuple[int, int, int]  # founder, term, life
+    group: tuple[int, int, int]  # founder, term, incarnation
     term: int
 
 
@@ -51,7 +51,7 @@ class Member(NamedTuple):
     lost: bool = False
     log: Log | None = None
     role: int = FOLLOWER
-    life: int = 0  # counts lost disks; nobody can see it but by the nonce of a founding vote
+    life: int = 0  # counts lost disks; peers see it only in the nonce of a founding vote
 
     @property
     def blank(self) -> bool:
@@ -71,7 +71,7 @@ class Message(NamedTuple):
 
 
 class State(NamedTuple):
-    """Everything that there is."""
+    """The complete state of the model."""
 
     members: tuple[Member, ...] = (Member(),) * MEMBERS
     messages: frozenset[Message] = frozenset()
@@ -105,7 +105,7 @@ BEGINNINGS: dict[str, State] = {
 
 
 def changed(state: State, at: int, member: Member, *sent: Message) -> State:
-    """With another member in a place, and more messages under way."""
+    """Return the state with one member replaced and more messages in flight."""
     members = (*state.members[:at], member, *state.members[at + 1 :])
     return state._replace(members=members, messages=state.messages | set(sent))
 
@@ -206,11 +206,11 @@ class Rules:
         return changed(state, at, me, Message("vote", at, from_, message.term, message.life))
 
     def takes_part(self, me: Member) -> bool:
-        """In a group that has entries."""
+        """Whether the member may take part in a group that has entries."""
         return not (me.blank or me.lost) or "blank" in self.without
 
     def ask(self, state: State, me: Member, message: Message) -> State:
-        """Raft's own rule, for those who take part."""
+        """Raft's usual voting rule, for members that take part."""
         at, from_ = message.to, message.from_
         if not self.takes_part(me):
             return changed(state, at, me._replace(lost=True, role=FOLLOWER))
@@ -237,7 +237,7 @@ class Rules:
 
 
 def last_of(steps: Iterator[Step], otherwise: State) -> State:
-    """The state behind the last of these steps."""
+    """The state after the last of these steps."""
     for _, after in steps:
         otherwise = after
     return otherwise
@@ -274,7 +274,7 @@ def broken_by(before: State, after: State) -> str:
 
 
 def told(before: dict[State, tuple[State, str] | None], state: State) -> tuple[str, ...]:
-    """The way to a state."""
+    """Return the trace that leads to a state."""
     way = []
     step = before[state]
     while step is not None:
@@ -317,7 +317,7 @@ def main(arguments: list[str] | None = None) -> int:
     """The command; 1 when a result is not the expected one."""
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.founding", description=__doc__)
     parser.add_argument("--terms", type=int, default=2, help="how far terms may rise, with every rule")
-    parser.add_argument("--disks", type=int, default=1, help="how many may be lost")
+    parser.add_argument("--disks", type=int, default=1, help="how many disks may be lost")
     chosen = parser.parse_args(arguments)
     good = True
     for start in BEGINNINGS:
@@ -332,7 +332,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def show(what: str, found: Found) -> None:
-    """A line, and the way to what was found."""
+    """Print a result and its trace."""
     print(f"{what:30} {found.broken or 'holds':10} {found.states} states", flush=True)
     for number, step in enumerate(found.way, 1):
         print(f"    {number:2}. {step}")

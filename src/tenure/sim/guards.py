@@ -1,13 +1,13 @@
-"""The guard table: for every hazard of the lease's contract, its world, that nothing is found there, and what the lack
-of its guard breaks, on this machine, now. Hazards beyond a simulation say why, and where they are tested.
+"""The guard table: runs each hazard's scenario with and without its guard, and reports what breaks. For hazards that a
+simulation cannot show, it gives the reason and the tests that cover them.
 
     rows = table()
     print(render(rows))
     assert all(row.as_expected for row in rows)
 
-A row is judged in three steps: with the guard nothing may be found in `seeds` runs; without it one of the invariants
-named by the scenario must fail within the scenario's bound; and, with the monitor silent, the clients' history alone
-must be unexplainable, unless what breaks is a bound on liveness.
+A row is checked in three steps. With the guard, `seeds` runs must find nothing. Without it, one of the scenario's
+invariants must fail within the scenario's bound. With invariants off, the clients' history must be non-linearizable,
+unless the hazard concerns liveness.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ WITH_GUARD_SEEDS = 8
 
 @dataclass(frozen=True)
 class Elsewhere:
-    """A hazard that no run of this simulator can show: the reason, and the tests that look."""
+    """A hazard that the simulator cannot show: the reason, and the tests that cover it."""
 
     hazard: str
     reason: str
@@ -96,13 +96,13 @@ _VERSIONS = "tests/integration/engine/test_versions.py::"
 _LOST = "tests/integration/redis/test_lost_leaders.py::"
 HAZARDS |= {
     "S02": Elsewhere(
-        "a unit is half undone, or changes the tree and not the log",
+        "an atomic write is half undone, or changes the tree and not the log",
         "nothing to switch off: every run with a store compares the members' states at every index, and the leader"
         " has what it wrote there, the others what the log says",
         (f"{_STORE}test_store.py::test_a_follower_that_applies_is_what_the_leader_evaluated",),
     ),
     "S03": Elsewhere(
-        "two units share a version, and an update is lost",
+        "two atomic writes share a version, and an update is lost",
         "nothing to switch off: the tellers of simulated banks send transactions that rest on versions",
         (
             f"{_STORE}test_transaction.py::test_a_key_that_was_read_and_has_changed_is_a_conflict",
@@ -110,8 +110,8 @@ HAZARDS |= {
         ),
     ),
     "S08": Elsewhere(
-        "a large unit is seen in part",
-        "a unit is one entry, however large: every read of a run with a store looks at three keys of one unit",
+        "a large atomic write is seen in part",
+        "an atomic write is one entry, however large: every read of a run with a store checks three keys of one write",
         ("tests/simulation/test_store.py::test_the_leader_decides_in_every_world",),
     ),
     "S09": Elsewhere(
@@ -123,12 +123,12 @@ HAZARDS |= {
         ),
     ),
     "S10": Elsewhere(
-        "a key that was said to have ended comes back",
+        "a key that was reported as expired comes back",
         "members judge by clocks of their own only where tests hold them",
         (f"{_STORE}test_time.py::test_what_has_ended_stays_ended_in_a_group",),
     ),
     "S12": Elsewhere(
-        "somebody who waits is served twice or lost when leadership moves",
+        "a blocked request is served twice or lost when leadership moves",
         "the simulator's clients wait for no keys",
         ("tests/integration/redis/test_blocking.py::test_every_element_is_delivered_once_while_leaders_move",),
     ),
@@ -138,7 +138,7 @@ HAZARDS |= {
         ("tests/integration/engine/test_divergence.py::test_a_follower_whose_state_differs_stops_and_says_so",),
     ),
     "S15": Elsewhere(
-        "what a lost leader has carried out is refused, with certainty, by those who come after it",
+        "a request that a lost leader executed is reported as refused by its successors",
         "the simulator's clients ask members themselves: no host passes their requests on",
         (f"{_LOST}test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one",),
     ),
@@ -151,7 +151,7 @@ HAZARDS |= {
         ),
     ),
     "S17": Elsewhere(
-        "time that nobody counted is lost: all processes restart, or all machines were off",
+        "elapsed time is lost when all processes restart, or all machines were off",
         "nothing to switch off: what is lost then is what the directory and the wall clocks know",
         ("tests/simulation/test_group_time.py::test_s17_no_time_is_lost_that_nobody_counted",),
     ),
@@ -175,8 +175,8 @@ class Row:
     found_with: str = ""  # with the guard; must stay empty
     lease_reads_with: int = 0
     breaks: str = ""  # what failed without the guard
-    seed: int = 0  # the first seed in which it did, from 1: so many runs it took
-    history_seed: int = 0  # and the first whose history alone gives it away
+    seed: int = 0  # the first seed that failed, counted from 1
+    history_seed: int = 0  # the first seed whose history alone shows the fault
     history_wanted: bool = False
     reason: str = ""
     tests: tuple[str, ...] = ()
@@ -184,7 +184,7 @@ class Row:
 
     @property
     def as_expected(self) -> bool:
-        """Nothing with the guard, and something without it."""
+        """Whether runs pass with the guard and fail without it."""
         if not self.runs_with:
             return bool(self.reason)
         return not self.found_with and self.seed > 0 and (self.history_seed > 0 or not self.history_wanted)
@@ -207,7 +207,7 @@ def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int,
 
 
 def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
-    """One row; for H09 with the roles turned round: the checker must report what no guard can prevent."""
+    """Compute one row. H09 is reversed: the checker must report what no guard can prevent."""
     begun = time.perf_counter()
     if name in HAZARDS:
         elsewhere = HAZARDS[name]
@@ -257,7 +257,7 @@ def _judge_frozen_clock(begun: float) -> Row:
         seed=seed,
         history_seed=report_of(invariants=False)[0],
         history_wanted=True,
-        reason="no guest clock can tell, no guard helps: that the stale read is reported shows that the checker looks",
+        reason="no guest clock can detect it and no guard helps; the reported stale read shows that the checker works",
         seconds=time.perf_counter() - begun,
     )
 
@@ -270,7 +270,7 @@ def names() -> list[str]:
 def table(
     only: Iterable[str] = (), *, seeds: int = WITH_GUARD_SEEDS, on_row: Callable[[Row], None] | None = None
 ) -> list[Row]:
-    """Judge every hazard, or only some; `on_row` is told of each as soon as it is judged."""
+    """Compute the rows of all hazards, or those in `only`. `on_row` receives each as soon as it is ready."""
     chosen = list(only) or names()
     unknown = set(chosen) - set(names())
     if unknown:
@@ -284,12 +284,12 @@ def table(
 
 
 def after(seeds: int) -> str:
-    """How many it took: they are tried from 1 on."""
+    """Describe how many seeds it took."""
     return "in the first seed" if seeds == 1 else f"after {seeds} seeds"
 
 
 def render_row(row: Row) -> str:
-    """A few lines for people."""
+    """Format a row for display."""
     lines = [f"{row.id}  {row.hazard}"]
     if row.world:
         lines.append(f"     world    {row.world}")

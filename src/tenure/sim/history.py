@@ -4,7 +4,7 @@ A history is the evidence of a test: every client writes down each operation wit
 call and the one taken after the answer, all from one clock (of one machine, or of the simulator). The checker of
 `tenure.sim.linearizability` judges it. One line is one operation, an object with these fields:
 
-    client    text or integer: who asked
+    client    text or integer: the client's name
     op        "set", "get", "incr", "cas" or "del"
     key       text
     value     what was asked for (below); null when there is nothing to say
@@ -111,7 +111,7 @@ def is_value(value: object) -> bool:
 
 
 def complaint(operation: Operation) -> str | None:
-    """Why this is no operation in the sense of the module's text; None when it is one."""
+    """Return why the operation is invalid (see the module's docstring), or None."""
     if not (type(operation.client) is str or is_integer(operation.client)):
         return "client must be a text or a 64-bit integer"
     if type(operation.key) is not str:
@@ -120,7 +120,7 @@ def complaint(operation: Operation) -> str | None:
         return "call_ns must be a 64-bit integer"
     if operation.ret_ns is not None and not is_integer(operation.ret_ns):
         return "ret_ns must be a 64-bit integer or null"
-    status: str = operation.status  # of any text: it may have been read from a file
+    status: str = operation.status  # any string: it may come from a file
     ret_ns = operation.ret_ns
     if status == "ok":
         if ret_ns is None:
@@ -180,7 +180,7 @@ DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=wit
 
 
 def parse_operation(line: str) -> Operation:
-    """Read one line; HistoryError without a place when it is not an operation."""
+    """Parse one line. Raises HistoryError, without path and line, if it is invalid."""
     try:
         record = DECODER.decode(line)
     except RecursionError:
@@ -215,7 +215,7 @@ def parse_operation(line: str) -> Operation:
 
 
 def dump_operation(operation: Operation) -> str:
-    """One line without its end; HistoryError when a reader would refuse it."""
+    """Format an operation as a line, without the newline. Raises HistoryError if it is invalid."""
     reason = complaint(operation)
     if reason is not None:
         raise HistoryError(reason)
@@ -268,7 +268,7 @@ def read_stream(stream: IO[bytes], path: str | None, max_operations: int) -> Ite
 
 
 def write_history(target: str | os.PathLike[str], operations: Iterable[Operation]) -> int:
-    """Write a whole history; the number of operations written."""
+    """Write a whole history. Returns the number of operations written."""
     count = 0
     with HistoryWriter(target) as writer:
         for operation in operations:

@@ -1,4 +1,4 @@
-"""Seed after seed until one fails; then that run is recorded, made small, and told as a scenario.
+"""Runs seeds until one fails, then records that run, shrinks it and renders it as a scenario.
 
 failure = hunt(range(1, 100), PROFILES["swarm"], operations=2_000, workload=workload)
 assert failure is None, failure.scenario()
@@ -25,7 +25,7 @@ __all__ = ["Failure", "hunt", "make_small"]
 
 @dataclass(frozen=True)
 class Failure:
-    """A seed that fails. `report` is of the whole run, `schedule` what is left of it, which fails alike."""
+    """A failing seed. `report` describes the whole run; `schedule` is a shrunk run that fails the same way."""
 
     seed: int
     report: SimulationReport
@@ -33,9 +33,9 @@ class Failure:
     decisions: int  # of the whole run
 
     def scenario(self, *, about: Iterable[str] = (), workload: str = "") -> str:
-        """For the data-driven runner: it fails there for as long as what was found is not mended.
+        """Render a scenario for the data-driven runner, where it fails until the bug is fixed.
 
-        `workload`, as "module:name", is where the runner finds a user's own.
+        `workload`, as "module:name", tells the runner where to find a user's workload.
         """
         found = outcome(Simulation.replay(self.schedule).run())
         head = f"seed {self.seed}, shrunk from {self.decisions} decisions to {self.schedule.size}; {found}"

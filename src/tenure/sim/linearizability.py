@@ -1,4 +1,4 @@
-"""Is this history linearizable? The Python face of the compiled checker: texts in, a verdict with its reasons out.
+"""Checks whether a history is linearizable. This is the Python interface of the compiled checker.
 
 `check` turns keys and values into integers, hands all operations to the compiled checker in one buffer (the
 GIL is released during the search), and turns the answer back. It may be called from any thread and keeps nothing. A
@@ -33,7 +33,7 @@ NEIGHBOURS = 8
 
 
 class Verdict(enum.Enum):
-    """What a search came to. UNDECIDED: a bound was hit before an order was found or ruled out."""
+    """The result of a search. UNDECIDED: a limit was hit before an order was found or ruled out."""
 
     LINEARIZABLE = "linearizable"
     VIOLATION = "violation"
@@ -57,7 +57,7 @@ class Violation:
     """Operations called before `stuck` returned that the prefix does not hold, `stuck` first."""
 
     def render(self) -> str:
-        """A few lines for people: what was explained last, what cannot be, and a timeline of both."""
+        """Describe the last operations that could be ordered and those that could not, with a timeline."""
         shown = list(self.prefix[-NEIGHBOURS:])
         rest = [one for one in self.unplaced if one is self.stuck or one.status == "ok"]
         rest += [one for one in self.unplaced if one.status != "ok"]
@@ -154,7 +154,7 @@ def integer_of(text: str) -> int | None:
 
 
 def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes: int = MAX_BYTES) -> Report:
-    """Judge a history. HistoryError (its line the operation's number, from 1) when an operation makes no sense."""
+    """Check a history. An invalid operation raises HistoryError, whose `line` is its position from 1."""
     operations = list(history)
     interner = Interner()
     keys: dict[str, int] = {}
@@ -220,7 +220,7 @@ def encode(operations: Sequence[Operation], interner: Interner, keys: dict[str, 
 
 
 def refuse_large_counters(counted: dict[int, int], large: dict[int, int], records: Sequence[int]) -> None:
-    """Counting is exact within 2^60 only; beyond, refuse rather than judge by another arithmetic."""
+    """Refuse counters beyond 2^60, where the checker's arithmetic is no longer exact."""
     for key in counted.keys() & large.keys():
         raise HistoryError("a key that is counted holds an integer beyond 2^60 on either side", line=large[key])
     if not counted:
@@ -265,7 +265,7 @@ def last_known(one: Operation) -> int:
 
 
 def short(value: object) -> str:
-    """Fit for a terminal whatever it holds: JSON escapes, cut where it is long."""
+    """Escape and truncate a value for a terminal."""
     text = value if isinstance(value, str) and value.isascii() and value.isprintable() else json.dumps(value)
     return text if len(text) <= 24 else text[:21] + "..."
 

@@ -1,14 +1,15 @@
-"""The user's own state machine in the simulator: what it has to offer, what its clients ask, what is judged.
+"""Runs a user's state machine in the simulator, and checks its answers, states and snapshots.
 
     workload = Workload(machine=Queue, requests=requests, model=QueueModel())
     report = Simulation(7, PROFILES["swarm"], workload=workload).run(operations=2_000)
 
-Every member gets a machine of its own from `machine()`, at its first start and at each restart, and applies what the
-real core committed; the batches of a machine that wants some (`max_batch`) differ from member to member. A command may
-be refused, as with an engine. Found is: an answer or a state that differs
-between two members, a snapshot that is another state once it is restored, an exception, and a history that the
-sequential model cannot explain. One thread asks the machines: the one that runs the simulation. The same seed is the
-same run if the machine is deterministic; `requests` is asked more than once for a request, and must answer the same.
+Each member gets a new machine from `machine()` at every start, and applies what the real core commits. With
+`max_batch`, the batches differ between members. A machine may refuse a command, as with an engine.
+
+The simulator reports answers or states that differ between members, snapshots that restore a different state,
+exceptions, and histories that the sequential model cannot explain. Only the thread that runs the simulation calls the
+machines. A seed reproduces a run if the machine is deterministic. `requests` is called more than once per request, and
+must return the same each time.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """A question to the state, by lease or by a quorum's word; `query` answers it."""
+    """A read, fenced by the lease or by a quorum. `query` answers it."""
 
     data: bytes
 
@@ -81,14 +82,14 @@ class Workload:
     """A machine, and what its clients ask.
 
     Attributes:
-        machine: makes a member's machine, empty: a `StateMachine` as engines take it, and more where it is there.
-            `query(data: bytes) -> bytes | None` answers a `Read`. Without `snapshot` and `restore` members keep their
-            whole log. What states say of themselves is compared, by `state_hash`, or by `digest`, which engines do not
-            ask; without either the machine's fields are.
-        requests: what to ask, from a source of luck that hangs on the seed and the request's number (1, 2, ...) alone.
-        model: what a single copy would have answered; without one the history is not judged. It may raise `Refused`.
-        digest_every: entries of the log between two comparisons of states.
-        max_steps: of the checker of histories, before it gives up.
+        machine: creates an empty `StateMachine` for a member. Its optional `query(data: bytes) -> bytes | None` answers
+            a `Read`. Without `snapshot` and `restore`, members keep their whole log. States are compared by
+            `state_hash`, or by `digest` (which engines ignore), or else by the machine's fields.
+        requests: returns a request, given a random generator and the request's number (1, 2, ...). The generator
+            depends only on the seed and that number.
+        model: what a single copy would answer; it may raise `Refused`. Without one, the history is not checked.
+        digest_every: log entries between two comparisons of states.
+        max_steps: the steps after which the history checker gives up.
     """
 
     machine: Callable[[], StateMachine]
@@ -98,11 +99,11 @@ class Workload:
     max_steps: int = 300_000
 
     def world(self, profile: Profile) -> Profile:
-        """The world to play it in: a user's machine has no sessions, so that nobody tries a write again."""
+        """Adapt a profile: a user's machine has no sessions, so clients must not retry writes."""
         return dataclasses.replace(profile, retry_percent=0)
 
     def request(self, seed: int, number: int) -> Request:
-        """What is asked under this number."""
+        """Return the request with this number."""
         return self.requests(random.Random(seed << 32 ^ number), number)
 
 
@@ -122,7 +123,7 @@ class MachineViolation:
 
 
 def state_of(value: object, depth: int = 0) -> object:
-    """Equal for equal states, whatever order sets and dictionaries keep; TypeError where it cannot tell."""
+    """Return a canonical form that ignores the order of sets and dicts. Raises TypeError if there is none."""
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return value
     if depth > MAX_DEPTH:
@@ -160,7 +161,7 @@ class Broken(Exception):
 
 
 class Bridge:
-    """Between the compiled world and the machines. Its methods are called by the world, and answer False to stop it."""
+    """Connects the compiled simulator to the machines. Its methods return False to stop the run."""
 
     def __init__(self, workload: Workload, seed: int) -> None:
         self.workload = workload
@@ -180,7 +181,7 @@ class Bridge:
         self.digests_itself = can_be_asked(getattr(sample.machine, "digest", None))
 
     def request(self, number: int) -> Request:
-        """What is asked under this number."""
+        """Return the request with this number."""
         asked = self.workload.request(self.seed, number)
         if not isinstance(asked, Write | Read):
             raise TypeError(f"requests must return Write(...) or Read(...), not {asked!r}")
@@ -189,7 +190,7 @@ class Bridge:
         return asked
 
     def digest(self, member: int) -> bytes:
-        """Of this member's state."""
+        """Return the digest of a member's state."""
         machine = self.machines[member]
         if machine.hashes:
             return machine.state_hash()
@@ -201,7 +202,7 @@ class Bridge:
     # ---- called by the compiled world
 
     def create(self, member: int) -> bool:
-        """A process begins."""
+        """Create the machine of a starting member."""
         return self._safely(lambda: self._create(member), member)
 
     def apply(self, member: int, batch: list[tuple[int, int, int, bytes | None]]) -> bool:
@@ -219,7 +220,7 @@ class Bridge:
         return taken[0] if taken else None
 
     def load(self, member: int, data: bytes) -> bool:
-        """The member becomes what a snapshot holds."""
+        """Restore a member from a snapshot."""
         return self._safely(lambda: self._load(member, data), member)
 
     def choose(self, number: int) -> str | None:
@@ -319,7 +320,7 @@ class Bridge:
     # ---- at the end
 
     def judge(self, rows: Iterable[Sequence[Any]], at_ns: int) -> list[MachineViolation]:
-        """What is wrong. A failure that is not the machine's is raised."""
+        """Return the violations. Raises errors that are not the machine's fault."""
         if isinstance(self.failure, Broken):
             found = self.failure
             return [MachineViolation(at_ns, found.what, found.member, found.index, found.detail)]
@@ -365,7 +366,7 @@ class Bridge:
 
 
 def pieces_of(data: bytes) -> Iterator[bytes]:
-    """The pieces of a snapshot, each behind its size."""
+    """Split a snapshot into its length-prefixed pieces."""
     at = 0
     while at < len(data):
         size = int.from_bytes(data[at : at + 8], "little")
@@ -382,11 +383,11 @@ class Refusing:
             self.partition = model.partition
 
     def initial(self) -> Hashable:
-        """As the model's."""
+        """Return the model's initial state."""
         return self._model.initial()
 
     def step(self, state: Any, data: bytes) -> tuple[Hashable, Any]:
-        """As the model's; a refusal changes nothing."""
+        """Run the model's step. A refusal changes nothing."""
         try:
             after, answer = self._model.step(state, data)
         except Refused as refusal:
@@ -395,7 +396,7 @@ class Refusing:
 
 
 def describe(stuck: Stuck) -> str:
-    """For people."""
+    """Describe an operation that cannot be explained."""
     one = stuck.operation
     return (
         f"client {one.client} asked {one.data!r} and was told {one.answer!r}, where a single copy would have said "

@@ -1,7 +1,7 @@
 """The explicit-state model: leases, promises, releases, transfers, restarts, membership. `python -m tenure.sim.model`.
 
 Every state of a small world is visited. With all guards on no invariant may fail in any of them; with one guard missing
-the invariant that it is there for must fail, and a shortest way there is told. The rules are in
+the invariant that it is there for must fail, and a shortest trace is printed. The rules are in
 `tenure._dev.proof.model_rules`; `docs/model.md` says how to read them, what they abstract from, and what was found.
 """
 
@@ -43,14 +43,14 @@ UNLIMITED = 15
 
 @dataclass(frozen=True)
 class World:
-    """What there is, and how much of what may happen. A budget may be UNLIMITED."""
+    """The bounds of a search: the members, and a budget for each kind of event. A budget may be UNLIMITED."""
 
     idea: str
     members: int = 3
     voters: int = 3  # at the beginning, the first ones; the next `learners` learn, the others are outsiders
     learners: int = 0
     terms: int = 2
-    log: int = 2  # entries a log may have beside the first one, which everybody has applied at the beginning
+    log: int = 2  # entries after the first, which all members have applied at the start
     steps: int = 1  # of true time that a lease lasts: 7 units of 8 on a slow clock; a promise is as many times 9
     writes: int = UNLIMITED
     restarts: int = 0
@@ -91,7 +91,7 @@ class Result:
     trace: Trace
 
     def explain(self) -> str:
-        """The way to the violation, step by step, with the members that each step changed."""
+        """Describe the trace to the violation, with the members that each step changed."""
         return "\n".join(told(self.trace))
 
 
@@ -211,10 +211,10 @@ GAPS: dict[str, Gap] = {
 }
 
 NOT_EXPRESSED: dict[str, str] = {
-    "H09": "no rule can help: the clock of H06 that misses a step is what it looks like",
-    "H10 by measurement": "the comparison of rates takes 5 s, many leases; the model has the factor (1-r)/(1+r) alone",
+    "H09": "No rule can prevent it. It looks like the clock of H06 that misses a step.",
+    "H10 by measurement": "Comparing clock rates takes 5 s, or many leases. The model has only the factor (1-r)/(1+r).",
     "H22, H23": "rounds of ReadIndex hold no lease",
-    "H24": "as far as leases go; what a stored commit index must be good for is H17-durable",
+    "H24": "For leases, a stored commit index matters only in H17-durable.",
     "H25": "one group",
     "H26, H29": "bounds on liveness; their withdrawal is the step-down with a release",
     "H27": "there is no pre-vote, and every reply of the model is one to a stamped message of its term",
@@ -222,8 +222,10 @@ NOT_EXPRESSED: dict[str, str] = {
     "H30": "a cached check is H11",
     "H31": "a second copy of the word that no withdrawal reaches is H03-word",
     "H32, H34": "how a group begins has a model of its own, `tenure.sim.founding`",
-    "H33": "two groups that never meet are no state of one",
-    "H35": "what nobody remembers cannot be told from what never was; the simulator plays what somebody does",
+    "H33": "It involves two groups that never meet, and the model has one.",
+    "H35": (
+        "An acknowledgement that no member remembers cannot be detected. The simulator covers the case where one does."
+    ),
 }
 
 
@@ -344,15 +346,15 @@ def main(arguments: list[str] | None = None) -> int:
     """The command; 1 when a result is not the expected one."""
     worlds = WORLDS | LONG_WORLDS
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.model", description=__doc__)
-    parser.add_argument("--world", action="append", choices=worlds, help="these alone, with every guard")
+    parser.add_argument("--world", action="append", choices=worlds, help="search only these worlds, with every guard")
     parser.add_argument(
-        "--gap", action="append", choices=GAPS, help="these alone, in their worlds or the one of --world"
+        "--gap", action="append", choices=GAPS, help="search only these gaps, in their own worlds or in --world"
     )
     parser.add_argument("--long", action="store_true", help="the larger worlds instead: minutes, and some gigabytes")
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=NUMBER", help="change the worlds' bounds")
-    parser.add_argument("--most-states", type=int, metavar="N", help="give a search up when it has found so many")
+    parser.add_argument("--most-states", type=int, metavar="N", help="stop a search after N states")
     parser.add_argument(
-        "--trace", action="store_true", help="print ways to violations, and what a whole search covered"
+        "--trace", action="store_true", help="print traces of violations, and the coverage of complete searches"
     )
     chosen = parser.parse_args(arguments)
     good = True

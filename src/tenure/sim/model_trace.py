@@ -1,6 +1,6 @@
-"""Traces of the lease model for people: each step as a sentence, and below it the members that it changed.
+"""Formats traces of the lease model: each step as a sentence, followed by the members that it changed.
 
-Members are called A to D. An entry of a log is told by its term; a change of membership by its term and the
+Members are called A to D. An entry of a log is shown as its term; a change of membership as its term and the
 configuration that it brings about, `{voters}|{outgoing voters}`.
 """
 
@@ -14,7 +14,7 @@ __all__ = ["MemberView", "StateView", "Trace", "told"]
 
 
 class MemberView(TypedDict):
-    """A member in a state of a trace. What ends is told as what is left of it on the member's own clock.
+    """A member in one state of a trace. Deadlines are given as the time left on its own clock.
 
     An entry is its term; with a change of membership, also the masks of voters, outgoing voters and learners.
     """
@@ -40,7 +40,7 @@ class StateView(TypedDict):
 
 
 Trace = list[tuple[str, tuple[int, int, int, int], StateView]]
-"""The steps of a way: the action, its numbers, the state after it."""
+"""The steps of a trace: the action, its arguments, and the resulting state."""
 
 _NAMES = "ABCD"
 
@@ -64,7 +64,7 @@ def _member(i: int, m: MemberView) -> str:
         f"{_NAMES[i]} {m['role']:9} of term {m['term']}, log [{log}], committed {m['commit']}, applied {m['applied']}"
     )
     if m["promise"]:
-        holder = "of a former life" if m["promise_holder"] < 0 else f"to {_NAMES[m['promise_holder']]}"
+        holder = "from before a restart" if m["promise_holder"] < 0 else f"to {_NAMES[m['promise_holder']]}"
         text += f", promise {holder} (term {m['promise_term']}): {m['promise']} left"
     if m["lease"]:
         left = "without end" if m["lease"] == 255 else f"{m['lease']} left"
@@ -130,7 +130,7 @@ def _action(kind: str, numbers: tuple[int, int, int, int]) -> str:
 
 
 def told(trace: Trace) -> list[str]:
-    """Lines for people: each step, and below it the members as they are after it, where they changed."""
+    """Format each step, followed by the new state of the members that it changed."""
     lines = []
     before: list[MemberView] = []
     for number, (kind, numbers, state) in enumerate(trace):

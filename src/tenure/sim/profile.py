@@ -1,11 +1,10 @@
-"""What a simulated world is like: cluster, clocks, network, disks, clients, and how often what goes wrong.
+"""`Profile`: the parameters of a simulation (cluster, clocks, network, disks, clients and fault rates).
 
 A `Profile` is a plain immutable value; `dataclasses.replace` makes a variant. All quantities are integers (nanoseconds,
 parts per million, percent), so that a run depends on nothing but them and the seed.
 
-`random_profile` draws a world from a seed: how many members, which faults at all and how often, how slow the disks, how
-lossy the network. What two faults break together is found by a world that has both, what one of them hides by a world
-that lacks it; so every seed leaves something out.
+`random_profile` draws a profile from a seed: the number of members, the faults and their rates, disk speed and message
+loss. Some bugs need two faults together, and others are hidden by a fault, so every seed leaves some faults out.
 """
 
 from __future__ import annotations
@@ -53,16 +52,16 @@ class Profile:
     """`<fault>_every_ns` is the mean interval between two faults of a kind anywhere in the cluster; 0 = never."""
 
     members: int = 3
-    founding: bool = False  # members begin and come back by the rules that hosts have on; off: as etcd/raft's do
+    founding: bool = False  # use the hosts' rules for founding and rejoining instead of etcd/raft's
     first_start_max_ns: int = 0  # they are started one by one within that time
     spares: int = 0  # processes outside of the configuration, to be added
     joint_percent: int = 50  # changes of the membership by way of a joint configuration
     least_voters: int = 1
     clients: int = 8
-    readers: int = 3  # of the clients: those that only read, by lease, and stay where they are answered
+    readers: int = 3  # clients that only read, by lease, and stay with a member while it answers
     keys: int = 3  # at a time; after `epoch_operations` operations all clients move to fresh ones
     epoch_operations: int = 600
-    epoch_unknown: int = 20  # and after so many writes a key that nobody knows the outcome of; 0 = does not matter
+    epoch_unknown: int = 20  # or after this many writes per key with unknown outcome; 0 = no limit
 
     # the core's configuration
     tick_ns: int = 10 * MS
@@ -106,10 +105,10 @@ class Profile:
     client_timeout_ns: int = 800 * MS  # drawn anew for each operation, at least a quarter of it
     think_max_ns: int = 10 * MS
     writer_think_max_ns: int = 10 * MS  # of the clients that also write
-    refused_wait_ns: int = 20 * MS  # somebody who is refused does not come back at once
+    refused_wait_ns: int = 20 * MS  # how long a refused client waits
     probe_percent: int = 0  # writes that try a member other than the one that acknowledged this client's last write
     reply_drop_ppm: int = 0
-    retry_percent: int = 0  # writes that are tried again, in their session, when nobody answers
+    retry_percent: int = 0  # unanswered writes that are retried in their session
     max_attempts: int = 4
     sessions: bool = True  # without them a retried write may take effect twice
     read_percent: int = 50
@@ -159,10 +158,10 @@ class Profile:
     clock_jump_max_ns: int = 0  # what the rates must leave of their bound: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate
     clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump as far as it likes
     late_extension_max_ns: int = 1 * S
-    calm_after_ns: int = 20 * S  # without an operation that ends well, until one does: no more faults; 0 = they go on
-    liveness_ns: int = 30 * S  # in such a calm, so long since the last fault, without an operation that ends well
-    write_liveness_ns: int = 0  # and without a write that ends well; 0 = is none
-    store: bool = False  # the leader decides: the real store in the place of the registers
+    calm_after_ns: int = 20 * S  # faults pause after this long without a successful operation; 0 = never
+    liveness_ns: int = 30 * S  # during such a pause, an operation must succeed this soon after the last fault
+    write_liveness_ns: int = 0  # the same bound for writes; 0 = none
+    store: bool = False  # run the real store and its evaluation instead of registers
     observers: bool = False  # and there are watchers and lock holders, too
     began_ns: int = 0  # what wall clocks said when the world began, since 1970
     wall_step_every_ns: int = 0  # with a store: how often each wall clock is set to another instant; 0: never
@@ -175,7 +174,7 @@ class Profile:
         return {**fields, "every_ns": every}
 
 
-# A rough place: nothing goes wrong for long, but something is always about to.
+# Frequent, short faults.
 _LOSSY = Profile(
     drop_ppm=20_000,
     duplicate_ppm=20_000,
@@ -374,7 +373,7 @@ class _Luck:
         return choices[self.next() % len(choices)]
 
     def sometimes(self, percent: int, low: int, high: int) -> int:
-        """0, or with that chance a number between the bounds, small ones as often as large ones."""
+        """With probability `percent`, a number between the bounds, of any magnitude equally often; otherwise 0."""
         if not self.hit(percent):
             return 0
         number = low
@@ -384,7 +383,7 @@ class _Luck:
 
 
 def _beginnings(seed: int, drawn: Profile) -> dict[str, object]:
-    """How the group begins and whether disks are lost, by a stream of its own."""
+    """Draw the founding and lost-disk settings from a separate random stream."""
     luck = _Luck(seed ^ 0x9E3779B97F4A7C15)
     if not luck.hit(75):
         return {}
@@ -399,7 +398,7 @@ def _beginnings(seed: int, drawn: Profile) -> dict[str, object]:
 
 
 def random_profile(seed: int) -> Profile:
-    """The world of this seed: every fault there is, some of them left out, at intervals and strengths of its own."""
+    """Draw a profile from the seed: a subset of the faults, with random rates and strengths."""
     luck = _Luck(seed)
     jumps = luck.hit(20)
     every = {
@@ -422,7 +421,7 @@ def random_profile(seed: int) -> Profile:
     members = luck.among((3, 3, 3, 3, 5, 5, 2, 4, 7, 1))
     pre_vote, check_quorum = luck.hit(75), luck.hit(75)
     if not pre_vote and not check_quorum:
-        every["change"] = 0  # nobody then tells a leader of a higher term that a removed member may have come back with
+        every["change"] = 0  # the leader would never learn of a higher term that a re-added member brings
     drawn = Profile(
         members=members,
         spares=luck.between(0, min(3, 7 - members)),

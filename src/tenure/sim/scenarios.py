@@ -1,4 +1,4 @@
-"""One world per hazard, made so that a missing guard shows. The guards are those of the lease's contract.
+"""One simulation scenario per hazard, designed to fail when that hazard's guard is missing.
 
 A scenario is named after its hazard and made for the guard against it. Protections that would hide the guard's absence
 are off in its world. They are not guards of the lease but habits of Raft that happen to help: check-quorum makes
@@ -64,9 +64,9 @@ class Scenario:
         return simulation.run(operations=self.operations, until_ns=self.until_ns)
 
 
-# A cluster whose links break one by one and whose members vote for any candidate that may have their vote. It is almost
-# idle, so that a member hears its leader seldom and lags in nothing, while readers keep asking the leader they know and
-# writers look for one that they do not know yet.
+# A cluster whose links break one at a time, and whose members vote whenever they are allowed to. It is almost idle, so
+# members rarely hear their leader and never lag. Readers stay with the leader that they know, while writers probe for a
+# new one.
 _OPEN = Profile(
     pre_vote=False,
     check_quorum=False,
@@ -91,7 +91,7 @@ _OPEN = Profile(
     fault_max_ns=4 * S,
 )
 
-# Everybody asks a quorum; acknowledgements may take seconds.
+# All reads ask a quorum, and acknowledgements may take seconds.
 _READ_INDEX = dataclasses.replace(
     _OPEN,
     promise_ns=0,
@@ -103,7 +103,7 @@ _READ_INDEX = dataclasses.replace(
     isolate_percent=50,
     one_way_percent=50,
 )
-# Nothing is left to chance but who is elected and when; faults come by the clock.
+# Only elections are random. Faults happen at fixed times.
 _STEADY = dataclasses.replace(
     _OPEN,
     partition_every_ns=0,
@@ -123,7 +123,7 @@ def _first_leads(members: int) -> tuple[Fault, ...]:
 
 
 def _cut(at_ns: int, member: int, other: int) -> Fault:
-    """Their link, for longer than it matters."""
+    """Cut the link between two members for the rest of the scenario."""
     return Fault(kind="partition", at_ns=at_ns, member=member, other=other, until_ns=9 * S)
 
 
@@ -154,7 +154,7 @@ SCENARIOS: dict[str, Scenario] = {
         breaks=(STALE_READ,),
     ),
     "H03": Scenario(
-        hazard="a transfer leaves the lease standing",
+        hazard="a transfer leaves the lease valid",
         idea="leadership is handed over on a lossy network, so that the old leader may not hear of its successor",
         profile=dataclasses.replace(
             _OPEN,
@@ -239,7 +239,7 @@ SCENARIOS: dict[str, Scenario] = {
         breaks=(STALE_READ,),
     ),
     "H12": Scenario(
-        hazard="somebody is ahead of the lease holder",
+        hazard="a member is ahead of the lease holder",
         idea="the leader's state machine lags behind its commit index",
         profile=dataclasses.replace(
             PROFILES["calm"],
@@ -268,7 +268,8 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H14": Scenario(
         hazard="a single voter taken for this member",
-        idea="members are removed until one votes, also by joint configurations; who was cut off goes on reading",
+        idea="members are removed until one votes, also by joint configurations; a member that was cut off keeps "
+        "serving reads",
         profile=dataclasses.replace(
             _READ_INDEX,
             members=2,
@@ -409,7 +410,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H32": Scenario(
         hazard="emptied directories found a second group",
-        idea="two of three members lose their disks at once, while the third, who has the data, cannot be reached",
+        idea="two of three members lose their disks at once, while the third, which has the data, cannot be reached",
         profile=_FOUNDED,
         faults=(
             _cut(5 * S, 1, 0),
@@ -458,7 +459,7 @@ STEPPING_CLOCKS = dataclasses.replace(
     wall_step_max_ns=3600 * S,
 )
 
-# A leader that decides, over the real store (docs/design/0007-evaluation.md).
+# Leader-side evaluation over the real store (docs/design/0007-evaluation.md).
 _DECIDING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
     "S01": Scenario(
@@ -514,7 +515,7 @@ SCENARIOS |= {
 }
 
 # H09, which no guard covers: a hypervisor stops the leader's clock while its process runs on, cut off from the others.
-# The checker has to report the stale read; that it does shows that the checker looks.
+# The checker has to report the stale read; that shows that the checker works.
 FROZEN_LEADER = dataclasses.replace(
     _OPEN,
     partition_every_ns=0,

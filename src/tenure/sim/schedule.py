@@ -1,4 +1,4 @@
-"""What was decided in a run, as data: the faults, what the clients asked, and what befell messages.
+"""`Schedule`: the random decisions of a run as data (faults, client calls, and the fates of messages).
 
 A `Schedule` is a run that can be played again, whole or in part: `Simulation(..., record=True).run(...).schedule`, then
 `Simulation.replay`. What is not in it (how long a sync or a message takes) follows from the seed, decision by decision,
@@ -38,18 +38,18 @@ Record: TypeAlias = dict[str, int]
 
 
 def milliseconds(ns: int) -> str:
-    """For people."""
+    """Format a duration in milliseconds."""
     return f"{ns / MS:.3f} ms"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Fault:
-    """Something that goes wrong, or an operator's order, with nothing left to chance. `kind` is one of `FAULTS`.
+    """A fully specified fault or operator action. `kind` is one of `FAULTS`.
 
-    What the fields mean depends on the kind: `other` is the other end of a cut link (0 = everybody) or the target of a
-    transfer; `value` the length of a pause, the distance of a clock's jump, a coordinator's sleep, or what of a crashed
-    member's unsynced writes survives; `rate_ppm` and `reading_ns` describe the clock from now on, or after a reboot
-    (`reading_ns` 0: the machine stays up). A change of the membership is made by `Fault.membership`.
+    What the fields mean depends on the kind: `other` is the other end of a cut link (0 = all members) or the target of
+    a transfer; `value` the length of a pause, the distance of a clock's jump, a coordinator's sleep, or what of a
+    crashed member's unsynced writes survives; `rate_ppm` and `reading_ns` describe the clock from now on, or after a
+    reboot (`reading_ns` 0: the machine stays up). A change of the membership is made by `Fault.membership`.
     """
 
     kind: str
@@ -75,7 +75,7 @@ class Fault:
 
     @property
     def changes(self) -> tuple[str, ...]:
-        """What a change of the membership says."""
+        """The parts of a membership change."""
         found, left = [], self.value
         while left:
             found.append(f"{CHANGES[(left >> 4 & 15) - 1]} {left & 15}")
@@ -84,11 +84,11 @@ class Fault:
 
     @property
     def transition(self) -> str:
-        """And how it gets there."""
+        """The transition of a membership change."""
         return TRANSITIONS[DIRECTIONS.index(self.direction)]
 
     def compiled(self) -> Record:
-        """As the compiled simulator takes it."""
+        """Convert to the compiled simulator's form."""
         return {
             **self.__dict__,
             "kind": FAULTS.index(self.kind),
@@ -100,7 +100,7 @@ class Fault:
 
     @classmethod
     def of(cls, record: Record) -> Fault:
-        """From what the compiled simulator recorded."""
+        """Convert from the compiled simulator's record."""
         fields: dict[str, Any] = dict(record)
         fields["kind"] = FAULTS[record["kind"]]
         fields["member"] += 1
@@ -111,7 +111,7 @@ class Fault:
     def __str__(self) -> str:
         text = f"{milliseconds(self.at_ns - START_NS)}: {self.kind} of member {self.member}"
         if self.kind in ("partition", "transfer"):
-            text += f", other {self.other or 'everybody'}, {self.direction}"
+            text += f", other {self.other or 'all'}, {self.direction}"
         if self.kind == "change":
             text += f": {', '.join(self.changes) or 'leave the joint configuration'} ({self.transition})"
         if self.until_ns:
@@ -125,7 +125,7 @@ class Fault:
 
 @dataclass(frozen=True, kw_only=True)
 class Call:
-    """What a client asked, whom and when. `id` names the operation and its luck; a value that is absent is `ABSENT`."""
+    """A client's call. `id` identifies the operation and seeds its random draws. A missing value is `ABSENT`."""
 
     id: int
     client: int
@@ -139,12 +139,12 @@ class Call:
     target: int
 
     def compiled(self) -> Record:
-        """As the compiled simulator takes it."""
+        """Convert to the compiled simulator's form."""
         return {**self.__dict__, "kind": KINDS[self.kind], "via": VIAS.index(self.via), "target": self.target - 1}
 
     @classmethod
     def of(cls, record: Record) -> Call:
-        """From what the compiled simulator recorded."""
+        """Convert from the compiled simulator's record."""
         fields: dict[str, Any] = dict(record)
         fields["kind"] = OPERATIONS[record["kind"]]
         fields["via"] = VIAS[record["via"]]
@@ -161,10 +161,10 @@ class Call:
 
 @dataclass(frozen=True, kw_only=True)
 class Fate:
-    """What befell the first message of a type that left on a link at this time or later.
+    """What happened to the first message of a type that was sent on a link at or after this time.
 
-    `what` adds up what did: `DROPPED`, `DUPLICATED`, `HELD` (back, for `held_ns` more than the usual delay). Of several
-    that leave at that very instant it is number `nth`, from 0.
+    `what` combines `DROPPED`, `DUPLICATED` and `HELD` (delayed by an extra `held_ns`). `nth`, from 0, selects among
+    messages sent at the same instant.
     """
 
     at_ns: int
@@ -176,7 +176,7 @@ class Fate:
     nth: int = 0
 
     def compiled(self) -> Record:
-        """As the compiled simulator takes it."""
+        """Convert to the compiled simulator's form."""
         return {
             **self.__dict__,
             "from_": self.from_ - 1,
@@ -186,7 +186,7 @@ class Fate:
 
     @classmethod
     def of(cls, record: Record) -> Fate:
-        """From what the compiled simulator recorded."""
+        """Convert from the compiled simulator's record."""
         fields: dict[str, Any] = dict(record)
         fields["from_"] += 1
         fields["to"] += 1
@@ -214,7 +214,7 @@ class Schedule:
     workload: Workload | None = None  # not part of what is dumped
 
     def compiled(self) -> tuple[list[Record], list[Record], list[Record]]:
-        """As the compiled simulator takes it."""
+        """Convert to the compiled simulator's form."""
         return _all(self.faults), _all(self.calls), _all(self.fates)
 
     @property
@@ -223,14 +223,14 @@ class Schedule:
         return len(self.faults) + len(self.calls) + len(self.fates)
 
     def dump(self) -> str:
-        """JSON, for `load`."""
+        """Serialise to JSON, for `load`."""
         fields = dataclasses.asdict(dataclasses.replace(self, workload=None))
         del fields["workload"]
         return json.dumps(fields, indent=1)
 
     @classmethod
     def load(cls, text: str) -> Schedule:
-        """What `dump` wrote."""
+        """Parse the output of `dump`."""
         fields: dict[str, Any] = json.loads(text)
         return cls(
             seed=fields["seed"],

@@ -1,4 +1,4 @@
-"""Whether what clients were told can be explained by one copy that did one thing after the other, for any model.
+"""A linearizability checker for any user-supplied sequential model.
 
 `tenure.sim.linearizability` judges registers, in compiled code. Here the model is the user's: a start, and a step from
 a state and a request to the next state and the answer. The search is that of Wing and Gong with Lowe's memory of states
@@ -22,9 +22,9 @@ __all__ = ["Asked", "SequentialModel", "Stuck", "explain_history"]
 
 
 class SequentialModel(Protocol):
-    """One copy. A method `partition(data) -> Hashable` may name the part of the state that a request is about.
+    """Models a single copy. An optional `partition(data) -> Hashable` names the part of the state that a request uses.
 
-    Parts are then judged one by one, which is faster by far; a request is about one part.
+    Parts are then checked separately, which is much faster. Each request must use only one part.
     """
 
     def initial(self) -> Hashable:
@@ -38,7 +38,7 @@ class SequentialModel(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """One operation. `ret_ns` None: nobody knows whether it took effect, and `answer` says nothing.
+    """One operation. If `ret_ns` is None, its outcome is unknown and `answer` is ignored.
 
     `place` is where it stands in the order to try first. `turn`, where it is given, is the number of the request among
     those of its client: nothing takes effect before an answered request of the same client that has a lower one. So a
@@ -65,7 +65,7 @@ class Stuck:
 
 
 def explain_history(asked: Iterable[Asked], model: SequentialModel, max_steps: int = 2_000_000) -> Stuck | None:
-    """None when the model explains it."""
+    """Return None if the model explains the history, else where the search got stuck."""
     parts: dict[Hashable, list[Asked]] = {}
     partition = getattr(model, "partition", None)
     for one in asked:
@@ -80,7 +80,7 @@ def explain_history(asked: Iterable[Asked], model: SequentialModel, max_steps: i
 
 
 class Search:
-    """Over one part. Calls and returns stand in a doubly linked list in the order of their times, calls first."""
+    """The search over one partition. Calls and returns form a doubly linked list in time order, calls first."""
 
     def __init__(self, operations: Sequence[Asked], model: SequentialModel) -> None:
         self.operations = operations
@@ -117,7 +117,7 @@ class Search:
         return earlier
 
     def take(self, at: int) -> None:
-        """Out of the list: it has its place in the order."""
+        """Append an operation to the order and unlink it from the list."""
         self.taken[at] = True
         size = len(self.operations)
         for here in (at, size + at) if self.operations[at].ret_ns is not None else (at,):

@@ -1,4 +1,4 @@
-"""Making a failing run small: fewer faults, calls, strange fates of messages, members, less chance and less time.
+"""Shrinks a failing run: fewer faults, calls, message fates and members, less randomness and less time.
 
     report = Simulation(7, profile, {"H12"}, record=True).run(operations=30_000)
     small = shrink(report.schedule)
@@ -7,8 +7,8 @@
 Delta debugging (Zeller and Hildebrandt, 2002) over the recorded schedule: leave parts of it out, play the rest, keep
 what still fails. A smaller schedule counts only if it fails in the same way: the same invariant, or another one that
 says that a lease was unsafe; a history that cannot be explained; a bound on liveness. Where guards are off, nothing may
-be found with them. Without that other side a bound on liveness keeps all calls: where nobody calls, nobody is kept
-waiting. Every step is a replay, so the result is a run that fails.
+be found with them. Without that control, a liveness failure keeps all its calls, because a run without calls trivially
+makes no progress. Every step is a replay, so the result is a run that fails.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _UNSAFE = (
 )
 _LIVENESS = ("no operation ended well for too long", "no write ended well for too long")
 
-# What can be taken from chance, dearest first: each is tried on top of those that could go.
+# Sources of randomness to remove, most valuable first. Each is tried on top of the earlier successes.
 _PLAIN: tuple[dict[str, int], ...] = (
     {"pass_max_ns": 0},
     {"apply_max_ns": 0, "apply_min_ns": 0},
@@ -57,7 +57,7 @@ _PLAIN: tuple[dict[str, int], ...] = (
 
 
 def signature(report: SimulationReport) -> str:
-    """How a run failed, as far as a smaller one has to fail alike; empty when it did not."""
+    """Return the kind of failure that a shrunk run must reproduce; empty if the run passed."""
     for found in report.violations:
         if isinstance(found, StaleHistory):
             return UNEXPLAINED
@@ -137,7 +137,7 @@ class Shrinking:
             minimize(getattr(self.smallest, name), fails)
 
     def ordinary(self) -> None:
-        """A world as others are, but for what matters: first without all that a replay does not ask for."""
+        """Reset profile fields to their defaults where the failure allows, starting with those a replay ignores."""
         usual = Profile()
         differ = [
             field.name
@@ -153,7 +153,7 @@ class Shrinking:
                 self.attempt(dataclasses.replace(self.smallest, profile=profile))
 
     def simplify(self) -> None:
-        """Less left to chance."""
+        """Remove sources of randomness."""
         for changes in _PLAIN:
             if any(getattr(self.smallest.profile, name) != value for name, value in changes.items()):
                 profile = dataclasses.replace(self.smallest.profile, **changes)  # type: ignore[arg-type]
@@ -199,7 +199,7 @@ class Shrinking:
 
 
 def beyond(schedule: Schedule) -> bool:
-    """Somebody is spoken of who is not in this world any more."""
+    """Whether the schedule mentions a member that no longer exists."""
     count = schedule.profile.members + schedule.profile.spares
     named = [max(fault.member, fault.other) for fault in schedule.faults]
     named += [call.target for call in schedule.calls]
@@ -208,7 +208,7 @@ def beyond(schedule: Schedule) -> bool:
 
 
 def cut(schedule: Schedule, report: SimulationReport) -> Schedule:
-    """Without what comes after the failure."""
+    """Drop everything after the failure."""
     end_ns = report.simulated_ns
     if signature(report) in (UNDECIDED, UNEXPLAINED):
         return dataclasses.replace(schedule, end_ns=max(schedule.end_ns, end_ns))
@@ -222,7 +222,7 @@ def cut(schedule: Schedule, report: SimulationReport) -> Schedule:
 
 
 def without_member(schedule: Schedule, gone: int) -> Schedule:
-    """Those with higher numbers move up."""
+    """Remove a member and renumber the later ones."""
 
     def number(member: int) -> int:
         return member - (member > gone)
@@ -256,7 +256,7 @@ def gaps(schedule: Schedule) -> Iterator[tuple[int, int]]:
 
 
 def earlier(schedule: Schedule, after_ns: int, by_ns: int) -> Schedule:
-    """Whatever is decided after that instant happens so much earlier."""
+    """Move all decisions after `after_ns` earlier by `by_ns`."""
 
     def moved(instant: int) -> int:
         return max(after_ns, instant - by_ns) if instant > after_ns else instant
@@ -306,5 +306,5 @@ def shrink(
 
 
 def measure(schedule: Schedule) -> tuple[int, int, int, Profile]:
-    """What a round of shrinking tries to make less of."""
+    """The size that each round of shrinking tries to reduce."""
     return schedule.size, schedule.profile.members, schedule.end_ns // MS, schedule.profile

@@ -1,4 +1,4 @@
-"""A simulated cluster of the real Raft core, with real clients, run from one seed and judged.
+"""`Simulation`: runs the real Raft core in a simulated cluster from one seed, and checks the result.
 
     report = Simulation(seed=7, profile=PROFILES["swarm"]).run(operations=20_000)
     assert report.ok, report.explain()
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GUARDS", "InvariantViolation", "Simulation", "SimulationReport", "StaleHistory"]
 
-# The guards that the proof build can switch off, and whose business each is.
+# The guards that the proof build can switch off, with their numbers.
 GUARDS: dict[str, int] = {
     "H01": 1,
     "H02": 2,
@@ -67,7 +67,7 @@ GUARDS: dict[str, int] = {
     "S14": 54,
 }
 
-# Not a guard, but a host's bug to be found by the bound on liveness alone: to see that the bound is in force.
+# A planted host bug that only the liveness bound can find. It shows that the bound works.
 PLANTED: dict[str, int] = {"lost-wakeup": 40}
 _SWITCHES = {**GUARDS, **PLANTED}
 
@@ -78,7 +78,7 @@ Row: TypeAlias = tuple[int, OpName, int, int, int | None, int | None, int, int, 
 
 @dataclass(frozen=True)
 class InvariantViolation:
-    """Something that must never hold did, at a true instant."""
+    """An invariant that failed, and when in simulated time."""
 
     at_ns: int
     event: int
@@ -142,7 +142,7 @@ class SimulationReport:
 
     @property
     def ok(self) -> bool:
-        """Nothing was found, and the checker came to an end on every key."""
+        """Whether no violation was found and the checker finished every key."""
         return not self.violations and not self.undecided_keys
 
     @property
@@ -152,7 +152,7 @@ class SimulationReport:
 
     @property
     def schedule(self) -> Schedule:
-        """What was decided up to now, to be played again; of a run with `record=True`, or of a replay."""
+        """The decisions so far, for a replay. Available with `record=True` and in replays."""
         faults, calls, fates = self._simulator.record()
         return dataclasses.replace(
             self._world,
@@ -164,7 +164,7 @@ class SimulationReport:
 
     @property
     def passing_keys(self) -> list[int]:
-        """In a world with a store: how many keys each member has now of those that live for up to a minute."""
+        """With a store: how many keys with a TTL (of up to a minute) each member has now."""
         return self._simulator.passing_keys()
 
     def explain(self) -> str:
@@ -210,7 +210,7 @@ class Simulation:
 
     @classmethod
     def replay(cls, schedule: Schedule, *, trace: bool = False, record: bool = False) -> Simulation:
-        """A recorded run, or what is left of it; `run()` plays it to its end."""
+        """Prepare to replay a recorded or shrunk run; `run()` plays it to its end."""
         simulation = cls.__new__(cls)
         simulation._begin(schedule, trace, record, None, schedule.compiled())
         return simulation
@@ -245,7 +245,7 @@ class Simulation:
         )
 
     def run(self, *, operations: int | None = None, until_ns: int | None = None) -> SimulationReport:
-        """Until so many client operations in all have ended, until an instant of true time, or to a violation."""
+        """Run until `operations` client operations have ended in total, until `until_ns`, or until a violation."""
         if self._is_replay and operations is None and until_ns is None:
             until_ns = self._world.end_ns
         if operations is None and until_ns is None:

@@ -21,7 +21,7 @@ lines are the decisions, in any order. A line of a fault is its kind, its member
 `direction=out|in`, `from=`, `until=`, `lasts=` (pause, sleep of a late extension), `by=` (jump), `rate=` in ppm,
 `reading=` (reboot). A crash loses what no sync covered, unless `luck=` says what part of it survives. A change is
 `change 1 (add 4, remove 2) transition=explicit`. A call may end with its number in the run that it comes from, which
-names its luck. `drop`, `duplicate` and `hold ... lasts=` befall the next message of that type on that link.
+seeds its random draws. `drop`, `duplicate` and `hold ... lasts=` affect the next message of that type on that link.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ FATE = re.compile(r"(?P<what>[a-z+]+) (?P<from>\d+)->(?P<to>\d+) (?P<type>\w+)(?
 
 
 class BadScenario(ValueError):
-    """A line that says nothing."""
+    """A scenario line that cannot be parsed."""
 
 
 # ---- writing
@@ -89,7 +89,7 @@ def span(ns: int) -> str:
 
 
 def fault_line(fault: Fault) -> str:
-    """Everything that is not as usual."""
+    """Format a fault, leaving out default values."""
     words = [clock(fault.at_ns), fault.kind.replace("_", "-"), str(fault.member)]
     if fault.kind == "change":
         words.append(f"({', '.join(fault.changes)})")
@@ -116,7 +116,7 @@ def fault_line(fault: Fault) -> str:
 
 
 def call_line(call: Call) -> str:
-    """What a client asks."""
+    """Format a client's call."""
     asked = call.kind
     if call.kind in ("set", "incr"):
         asked += f" {call.value}"
@@ -130,7 +130,7 @@ def call_line(call: Call) -> str:
 
 
 def fate_line(fate: Fate) -> str:
-    """What befalls a message."""
+    """Format the fate of a message."""
     what = "drop" if fate.what & DROPPED else "+".join(name for name, bit in FATES.items() if fate.what & bit)
     lasts = f" lasts={span(fate.held_ns)}" if fate.what & HELD and not fate.what & DROPPED else ""
     nth = f" nth={fate.nth}" if fate.nth else ""
@@ -138,7 +138,7 @@ def fate_line(fate: Fate) -> str:
 
 
 def line(one: Fault | Call | Fate) -> str:
-    """A decision."""
+    """Format any decision."""
     if isinstance(one, Fault):
         return fault_line(one)
     return call_line(one) if isinstance(one, Call) else fate_line(one)
@@ -180,7 +180,7 @@ def render(schedule: Schedule, *, about: Iterable[str] = (), expected: str = "",
 
 
 def nanoseconds(text: str) -> int:
-    """A length of time."""
+    """Parse a duration given in milliseconds."""
     if not re.fullmatch(r"-?\d+(\.\d{1,6})?", text):
         raise BadScenario(f"not a number of milliseconds: {text!r}")
     whole, _, part = text.lstrip("-").partition(".")
@@ -188,7 +188,7 @@ def nanoseconds(text: str) -> int:
 
 
 def instant(text: str) -> int:
-    """From the beginning."""
+    """Parse a time given in milliseconds since the start."""
     return START_NS + nanoseconds(text)
 
 
@@ -204,7 +204,7 @@ def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
 
 
 def read_fault(at_ns: int, text: str) -> Fault | None:
-    """None when it is none."""
+    """Parse the line, or return None if it is of another kind."""
     match = FAULT.fullmatch(text)
     kind = match["kind"].replace("-", "_") if match else ""
     if match is None or kind not in FAULTS:
@@ -237,7 +237,7 @@ def read_fault(at_ns: int, text: str) -> Fault | None:
 
 
 def read_call(at_ns: int, text: str, number: int) -> Call | None:
-    """None when it is none."""
+    """Parse the line, or return None if it is of another kind."""
     match = CALL.fullmatch(text)
     if match is None:
         return None
@@ -258,7 +258,7 @@ def read_call(at_ns: int, text: str, number: int) -> Call | None:
 
 
 def read_fate(at_ns: int, text: str) -> Fate | None:
-    """None when it is none."""
+    """Parse the line, or return None if it is of another kind."""
     match = FATE.fullmatch(text)
     if match is None or not set(match["what"].split("+")) <= set(FATES):
         return None
@@ -309,6 +309,6 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
 
 
 def named(place: str) -> Any:
-    """`module:name`."""
+    """Import the object named by `module:name`."""
     module, _, name = place.partition(":")
     return getattr(importlib.import_module(module), name)

@@ -1,4 +1,4 @@
-"""Clusters for tests: `Cluster` for any of them, and the fixtures `tenure_store` and `tenure_cluster` for pytest."""
+"""Test support: `Cluster` for any test framework, and the pytest fixtures `tenure_store` and `tenure_cluster`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""`Cluster`: several members of one group in this process, over real sockets, logs and syncs, ready in a moment.
+"""`Cluster`: several members of one group in this process, with real sockets, logs and disk syncs.
 
-Everything is as in a service, settings included, but that nobody waits for an election timeout at the start: the first
-member stands for election as soon as the others hear it. A member that is stopped gracefully hands over at once; after
-one that is not, the others wait out what they promised it, as they would anywhere.
+The members behave as in production, with one exception that makes them start quickly: the first member campaigns as
+soon as the others can hear it, without waiting for an election timeout. A leader that is stopped gracefully hands over
+at once. After an abrupt stop, the others wait for their promises to expire, as usual.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster"]
 
-ATTEMPTS = 5  # at free ports that somebody else takes before the members have them
+ATTEMPTS = 5  # another process may take a free port before a member binds it
 LOOK_S = 0.005
 STAND_AGAIN_S = 0.1
 
 
 class Cluster:
-    """Members by id, from 1. A context manager; `close` does the same.
+    """A cluster for tests, with member ids from 1. Use it as a context manager, or call `close`.
 
     Attributes:
         directory: where the members keep their logs, each in a folder of its own.
         addresses: where the members reach each other, by id.
-        engines: the members that run, by id.
-        stores: the key-value store as each of them has it, by id.
+        engines: the running members, by id.
+        stores: each running member's key-value store, by id.
     """
 
     def __init__(
@@ -57,13 +57,12 @@ class Cluster:
         """Start `size` members and wait until one of them leads.
 
         Args:
-            size: how many members.
-            machine: makes the state machine of a member; `engines[id].state_machine` is what it made.
-            directory: where the members keep their logs, each in a folder of its own; None: in a temporary one, which
-                goes with the cluster.
+            size: the number of members.
+            machine: creates each member's state machine, available as `engines[id].state_machine`.
+            directory: the parent of the members' data directories. None: a temporary one that `close` removes.
             config: the settings of every member.
-            redis: whether Redis clients, and `tenure.connect`, reach them: `engines[id].redis_address`.
-            groups: how many groups there are: `engines[id].groups`; the first member leads all of them at the start.
+            redis: whether to serve Redis clients and `tenure.connect`, at `engines[id].redis_address`.
+            groups: the number of groups (`engines[id].groups`). The first member initially leads all of them.
         """
         if size < 1:
             raise InvalidArgument("size: a cluster has at least one member", field="size")
@@ -90,7 +89,7 @@ class Cluster:
         for attempt in range(1, ATTEMPTS + 1):
             self.addresses = free_addresses(ids)
             try:
-                with ThreadPoolExecutor(len(ids)) as pool:  # what takes time is the disk
+                with ThreadPoolExecutor(len(ids)) as pool:  # starting mostly waits for the disk
                     list(pool.map(self.start, ids))
             except AddressUnavailable:
                 self._end_all()
@@ -116,9 +115,9 @@ class Cluster:
         self.wait_for_leader()
 
     def start(self, id: int) -> NativeEngine:
-        """Start a member, or one that was stopped again, over the log that it left."""
+        """Start a member, or restart a stopped one from its data directory."""
         if id in self.engines:
-            raise InvalidArgument(f"id: member {id} runs already", field="id")
+            raise InvalidArgument(f"id: member {id} is already running", field="id")
         engine = NativeEngine(
             self._machine(),
             directory=self.directory / str(id),
@@ -135,16 +134,16 @@ class Cluster:
         return engine
 
     def stop(self, id: int, *, graceful: bool = True) -> None:
-        """Stop a member; without grace it is as if its process had been killed."""
+        """Stop a member. With `graceful=False`, it stops as if its process had been killed."""
         engine = self.engines.pop(id)
         self.stores.pop(id, None)
         engine.close(graceful=graceful)
 
     def wait_for_leader(self, *, timeout: float | None = None) -> int:
-        """The member that leads and has the lease, once there is one.
+        """Wait until a member leads and holds the lease, and return its id.
 
         Raises:
-            Timeout: nobody leads in time, by default that of the members' calls.
+            Timeout: no member led in time. The default limit is the members' `call_timeout_s`.
         """
         limit_s = timeout
         if limit_s is None:
@@ -160,12 +159,12 @@ class Cluster:
 
     @property
     def leader(self) -> Store:
-        """The store as the member has it that leads, once there is one."""
+        """The leader's store. Waits until there is a leader."""
         return self.stores[self.wait_for_leader()]
 
     @property
     def followers(self) -> list[Store]:
-        """The store as the other members have it."""
+        """The stores of the members that do not lead."""
         leader = self.wait_for_leader()
         return [store for id, store in self.stores.items() if id != leader]
 

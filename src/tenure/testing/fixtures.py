@@ -1,4 +1,4 @@
-"""The fixtures that pytest finds by itself where tenure is installed; `-p no:tenure` leaves them out."""
+"""pytest fixtures, registered automatically when tenure is installed. `-p no:tenure` disables them."""
 
 from __future__ import annotations
 

@@ -304,5 +304,5 @@ def test_who_is_not_invited_ends_with_2(tmp_path):
     hosts = Hosts(tmp_path)
     done = tenure("serve", *hosts.join_flags(4))
     assert done.returncode == 2
-    assert "nobody invites" in done.stderr
+    assert "no member sent an invitation" in done.stderr
     assert not (tmp_path / "4").exists()

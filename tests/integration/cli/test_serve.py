@@ -242,7 +242,7 @@ def test_a_directory_in_use_is_refused(serve, tmp_path):
     ("arguments", "said"),
     [
         (["nowhere.toml"], "cannot read"),
-        (["--id", "1"], "members: none is known"),
+        (["--id", "1"], "members: none are given"),
         (["--id", "1", "--member", "1=127.0.0.1:1"], "cluster"),
         (["--id", "1", "--member", "1=127.0.0.1:1", "--cluster", "c"], "directory"),
         (["--id", "1", "--member", "1=8.8.8.8:1", "--cluster", "c", "--directory", "d"], "loopback"),

@@ -92,7 +92,7 @@ def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
 @pytest.mark.parametrize(
     ("address", "listen", "what"),
     [
-        ("0.0.0.0:7101", None, "which nobody can dial"),
+        ("0.0.0.0:7101", None, "cannot be dialled"),
         ("::1:7101", None, "in brackets"),
         ("two words:7101", None, "neither a numeric address nor a name"),
         ("nobody.invalid:7101", None, 'say where it listens besides, as "0.0.0.0:7101"'),

@@ -158,9 +158,9 @@ def test_an_impossible_number_of_groups_is_refused(tmp_path: Path, groups: objec
 def test_the_number_of_groups_is_kept(tmp_path: Path) -> None:
     with Cluster(1, groups=3, directory=tmp_path):
         pass
-    with pytest.raises(InvalidArgument, match="was begun with 3"):
+    with pytest.raises(InvalidArgument, match="was created with 3"):
         Cluster(1, groups=4, directory=tmp_path)
-    with pytest.raises(InvalidArgument, match="was begun with 3"):
+    with pytest.raises(InvalidArgument, match="was created with 3"):
         Cluster(1, directory=tmp_path)
 
 
@@ -170,7 +170,7 @@ def test_no_group_of_the_log_is_passed_over(tmp_path: Path) -> None:
         ShardedCoordinator.over(cluster.engines[1]).kv["k"] = b""
     for file in tmp_path.rglob("members"):
         file.unlink()
-    with pytest.raises(InvalidArgument, match="that of 3 or more") as caught, Cluster(1, directory=tmp_path):
+    with pytest.raises(InvalidArgument, match="has 3 or more groups") as caught, Cluster(1, directory=tmp_path):
         pass
     assert caught.value.details["field"] == "groups"
 

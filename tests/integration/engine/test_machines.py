@@ -211,9 +211,9 @@ def test_without_snapshots_the_member_stops_and_can_be_started_again(clusters, c
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         leader.propose(b"break ada", timeout=10)
     until(lambda: leader.state is State.FAILED, "it goes on with half a command")
-    with pytest.raises(MemberFailed, match=r"over the command at index 3.*start this one again"):
+    with pytest.raises(MemberFailed, match=r"for the command at index 3.*restart this member"):
         leader.propose(b"add ada 1")
-    until(lambda: "over the command at index 3" in caplog.text, "the log does not say so")
+    until(lambda: "for the command at index 3" in caplog.text, "the log does not say so")
     restart(cluster)
     assert cluster.leader().propose(b"add ada 1").value == b"6"
 

@@ -89,7 +89,7 @@ def test_an_address_at_which_somebody_else_answers_is_refused(
     clusters: Callable[..., Cluster], host: Callable[..., NativeEngine]
 ) -> None:
     ours, other = clusters(1).leader(), host(3, members=free_addresses([3, 4]))  # it waits for member 4
-    with pytest.raises(errors.InvalidArgument, match="another member answers than 2"):
+    with pytest.raises(errors.InvalidArgument, match="is not member 2"):
         ours.add_learner(HOST, address_of(other), timeout=10)
 
 

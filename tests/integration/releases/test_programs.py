@@ -211,7 +211,7 @@ def test_a_batch_that_raises_stops_a_member_without_snapshots_at_each_start(memb
     engine = leading(member(machine := Together()))
     outcomes = asyncio.run(both(engine, machine))
     assert isinstance(outcomes[2], OutcomeUnknown)
-    with pytest.raises(MemberFailed, match="one of several commands that came at once") as caught:
+    with pytest.raises(MemberFailed, match="one of several commands in a batch") as caught:
         engine.propose(b"after")
     assert caught.value.cause == "state_machine"
     engine.close()
@@ -310,7 +310,7 @@ def test_a_member_is_added_before_it_is_started(member):
 
 def test_a_member_that_is_known_as_everywhere(member):
     everywhere = {1: "0.0.0.0:7101"}
-    with pytest.raises(InvalidArgument, match="say that as `listen`"):
+    with pytest.raises(InvalidArgument, match="pass it as `listen`"):
         member(KeyValueMachine(), members=everywhere, listen="127.0.0.1:0")
     engine = leading(member(KeyValueMachine(), members=everywhere, listen="127.0.0.1:0", config=Config(insecure=True)))
     assert engine.configuration().member(1).address == "0.0.0.0:7101"

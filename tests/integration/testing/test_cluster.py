@@ -31,7 +31,7 @@ def test_a_member_that_stops_comes_back_with_what_it_had(tenure_cluster):
     tenure_cluster.stop(first)
     assert tenure_cluster.wait_for_leader() != first
     tenure_cluster.leader["colour"] = b"blue"
-    with pytest.raises(InvalidArgument, match="runs already"):
+    with pytest.raises(InvalidArgument, match="already running"):
         tenure_cluster.start(tenure_cluster.wait_for_leader())
     tenure_cluster.start(first)
     assert tenure_cluster.stores[first].get("colour", timeout=20) == b"blue"

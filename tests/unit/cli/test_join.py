@@ -163,7 +163,7 @@ def test_a_restart_needs_nobodys_answer(cluster, tmp_path):
 
 def test_without_an_answer_and_without_a_former_one_there_is_no_joining(cluster, tmp_path):
     cluster.server.close()
-    with pytest.raises(Refused, match="nobody invites"):
+    with pytest.raises(Refused, match="no member sent an invitation"):
         newcomer(tmp_path, cluster.admin)
     with pytest.raises(InvalidArgument):
         newcomer(tmp_path, "nowhere")

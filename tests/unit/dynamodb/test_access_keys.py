@@ -64,7 +64,7 @@ def test_a_file_that_changes_is_read_again(tmp_path, caplog):
         assert not file.renewed()
     (told,) = [record.message for record in caplog.records if record.levelname == "ERROR"]
     assert told.startswith(f"keys_file: {path} needs profiles")
-    assert "stay in force" in told
+    assert "stay in use" in told
     path.unlink()
     assert not file.renewed()
     assert file.secrets == {"AKIDANOTHER": "s"}

@@ -116,7 +116,7 @@ def test_a_command_that_goes_wrong_is_named_after_those_before_it_were_answered(
     machine = Machine(lambda batch: answer(batch) if batch[0].data == b"!" else [b"ok"])
     told = run(machine, entries(2, b"a", None, b"!", b"b"))
     assert told == [("applied", 3, [b"ok", None]), ("went_wrong", 4)]
-    assert "Machine raised over the command at index 4" in caplog.text
+    assert "Machine raised an exception for the command at index 4" in caplog.text
     assert len(machine.batches) == 2, "nothing is applied after a failure"
 
 
@@ -268,8 +268,8 @@ def test_a_digest_of_any_length_is_a_hash():
     ("has", "why"),
     [
         ({}, "no method apply"),
-        ({"apply": max, "max_batch": "2"}, "should be a number"),
-        ({"apply": max, "max_batch": 0}, "should be a number"),
+        ({"apply": max, "max_batch": "2"}, "must be a whole number"),
+        ({"apply": max, "max_batch": 0}, "must be a whole number"),
     ],
 )
 def test_a_machine_that_cannot_be_used_says_what_is_missing(has, why):

@@ -136,7 +136,7 @@ def test_a_short_queue_has_room_for_one_frame():
 
 
 def test_a_promise_over_ten_seconds_is_refused():
-    with pytest.raises(InvalidArgument, match="nobody promises for longer"):
+    with pytest.raises(InvalidArgument, match="must be at most 10 s"):
         Config(election_timeout_s=20.0, promise_s=11.0)
 
 

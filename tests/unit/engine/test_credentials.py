@@ -115,7 +115,7 @@ def test_files_are_read_again_when_they_change(tmp_path, caplog):
     assert not credentials.renewed()
     assert credentials.members is before
     assert [record.levelname for record in caplog.records] == ["ERROR"]
-    assert "what was read before stays in force" in caplog.text
+    assert "the previous credentials stay in use" in caplog.text
     replace(path, new_secret())
     assert credentials.renewed()
     assert credentials.members is not before

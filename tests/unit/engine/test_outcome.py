@@ -49,7 +49,7 @@ def test_a_machine_that_cannot_go_back_names_the_command_and_what_to_do():
         error = failed.error(Call.WRITE, code)
         assert error.cause == "state_machine"
         assert "index 7" in str(error)
-        assert "start this one again" in str(error)
+        assert "restart this member" in str(error)
 
 
 def test_no_leader_names_nobody(outcomes):

@@ -168,7 +168,7 @@ def test_without_a_whole_snapshot_there_is_nothing_to_recover(directory):
         recover(directory, 2, ADDRESS)
     for path in directory.glob("snap-*"):
         path.unlink()
-    with pytest.raises(StorageError, match="not there"):
+    with pytest.raises(StorageError, match="is missing"):
         recover(directory, 2, ADDRESS)
     assert identity_of(directory)[0] == OLD.bytes
 

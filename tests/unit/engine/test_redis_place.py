@@ -28,5 +28,5 @@ def test_without_either_there_are_no_redis_clients():
 
 
 def test_an_address_that_nobody_can_dial_is_refused_beside_another_one():
-    with pytest.raises(InvalidArgument, match="nobody can dial"):
+    with pytest.raises(InvalidArgument, match="cannot be dialled"):
         redis_place("0.0.0.0:6379", "0.0.0.0:6379", "one.example")

@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The compiled parts of the simulator, the lease model and the linearizability checker."""

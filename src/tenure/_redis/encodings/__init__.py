@@ -1,1 +1,1 @@
-"""How values are spelled: in the store, in dumps, and in what clients are given."""
+"""Encodings of values in the store, in dumps and in replies."""

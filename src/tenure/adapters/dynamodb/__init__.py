@@ -3,10 +3,9 @@
     server = serve(store, "127.0.0.1:8000")
     boto3.resource("dynamodb", endpoint_url=server.url)
 
-From the outside in: `http` or `asgi` reads a request, `front` checks its signature, `service` finds the operation,
-which first looks at everything that can be judged without the store (`shapes`, `clauses`, `expressions`) and then does
-its work in one function at one instant of the state (`items`, `queries`, `transactions`, `tables`). It needs
-`tenure[dynamodb]`.
+A request passes through `http` or `asgi` (parsing), `front` (signature) and `service` (dispatch). The operation first
+validates everything that does not need the store (`shapes`, `clauses`, `expressions`). Then it does its work in one
+transaction (`items`, `queries`, `transactions`, `tables`). This package needs `tenure[dynamodb]`.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ __all__ = ["Application", "Server", "serve"]
 
 
 def __getattr__(name: str) -> Any:
-    """What needs the extra is loaded with its first use."""
+    """Import the names that need the extra lazily, on first use."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:

@@ -1,7 +1,6 @@
-"""Access keys in a file as SDKs and the AWS command line have them: `~/.aws/credentials`.
+"""Reads access keys from a file in the format of `~/.aws/credentials`.
 
-A profile is a pair of an id and a secret. Several may be given, so that a new pair can take an old one's place, or each
-application can have its own.
+Each profile has a key id and a secret. Several profiles allow rotating keys, or one key per application.
 """
 
 from __future__ import annotations
@@ -25,10 +24,10 @@ NAMES = ("aws_access_key_id", "aws_secret_access_key")
 
 
 def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -> dict[str, str]:
-    """The secrets by the id that goes with each.
+    """Return the secrets by access key id.
 
     Raises:
-        CredentialsError: the file cannot be read, everybody may read it, or it has no such keys.
+        CredentialsError: the file cannot be read, every user may read it, or it has no such keys.
     """
     profiles = configparser.ConfigParser(interpolation=None, default_section="")
     try:
@@ -48,7 +47,7 @@ class KeyFile:
     """A file with access keys, read again when it changes. One thread at a time.
 
     Attributes:
-        secrets: what it held when it could be used last, by the id that goes with each.
+        secrets: the secrets by access key id, from the last valid version of the file.
     """
 
     def __init__(self, path: str | os.PathLike[str], field: str = "access_keys") -> None:
@@ -72,19 +71,19 @@ class KeyFile:
         return status.st_mtime_ns, status.st_ino, status.st_size
 
     def renewed(self) -> bool:
-        """Whether the file has changed, and what it holds now can be used. Never raises for what it finds there."""
+        """Reload the file if it changed. Returns whether there are new keys; bad contents are logged, not raised."""
         stamp = self._look()
         if stamp == self._stamp:
             return False
         try:
             self.secrets = read_access_keys(self._path, self._field)
         except CredentialsError as error:
-            # Perhaps it is being written: it is trouble if the next look finds the same.
+            # The file may be half written, so log only if the next check fails the same way.
             if str(error) != self._trouble:
                 self._trouble, self._told = str(error), False
             elif not self._told:
                 self._told = True
-                logger.error("%s; the access keys that were read before stay in force", error)
+                logger.error("%s; the previous access keys stay in use", error)
             return False
         self._stamp = stamp
         self._trouble = ""

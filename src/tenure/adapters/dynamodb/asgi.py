@@ -1,7 +1,7 @@
-"""`Application`: DynamoDB's protocol as an ASGI application, to be mounted in somebody else's server.
+"""`Application`: DynamoDB's protocol as an ASGI application that you can mount in your own server.
 
-The path that it is mounted under is part of what clients sign, so give them the whole of it as `endpoint_url`, with a
-slash at its end: "http://127.0.0.1:8000/dynamodb/".
+Clients sign the path, so their `endpoint_url` must include the mount point and end with a slash:
+"http://127.0.0.1:8000/dynamodb/".
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ Send: TypeAlias = Callable[[Message], Awaitable[None]]
 
 
 class Application:
-    """The protocol over a store.
+    """An ASGI application that serves DynamoDB's protocol from a store.
 
-    A server that speaks ASGI's lifespan protocol also has expired items removed; one that mounts the application
-    inside another usually does not, and runs `upkeep()` as a task of its own.
+    If the server sends ASGI lifespan events, expired items are removed automatically. A mounted application usually
+    gets none; run `upkeep()` as a task then.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Application:
         await Upkeep(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        """Answer one request, or accompany the server's life."""
+        """Handle one request, or the server's lifespan events."""
         if scope["type"] == "lifespan":
             await self._live(receive, send)
         elif scope["type"] == "http":

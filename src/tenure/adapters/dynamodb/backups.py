@@ -1,6 +1,6 @@
-"""Continuous backups: there are none. What is asked for is remembered and described: Terraform finds what it has set.
+"""The continuous-backup operations. No backups are made; the setting is only stored and reported, for Terraform.
 
-What keeps a table here is that a majority of the members has it on disk.
+A table is durable because a majority of the members has it on disk.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def known(reader: Reader, name: str) -> Table:
 
 
 def described(table: Table) -> dict[str, Any]:
-    """What was asked for. No dates: nothing can be restored."""
+    """Describe the stored setting, without dates, because nothing can be restored."""
     status = "ENABLED" if table.recovery_days else "DISABLED"
     recovery: dict[str, Any] = {"PointInTimeRecoveryStatus": status}
     if table.recovery_days:
@@ -42,7 +42,7 @@ def described(table: Table) -> dict[str, Any]:
 
 
 def describe_continuous_backups(request: shapes.OfTable, _: Circumstances) -> Read:
-    """Whether a table is to be restorable."""
+    """Report the point-in-time recovery setting."""
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
@@ -52,7 +52,7 @@ def describe_continuous_backups(request: shapes.OfTable, _: Circumstances) -> Re
 
 
 def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: Circumstances) -> Write:
-    """Remember whether a table is to be restorable."""
+    """Store the point-in-time recovery setting."""
     name = table_name(request.table_name)
     wanted = request.point_in_time_recovery_specification
 

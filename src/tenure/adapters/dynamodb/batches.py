@@ -1,4 +1,4 @@
-"""BatchGetItem and BatchWriteItem. Everything is looked at before anything is done; one bad entry refuses all."""
+"""BatchGetItem and BatchWriteItem. All entries are validated first, and one invalid entry fails the request."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def refuse_duplicates(places: Iterable[bytes], message: str = DUPLICATES) -> Non
 
 
 def batch_get_item(request: BatchGetItem, _: Circumstances) -> Read:
-    """Items of several tables; those that no longer fit into the answer are named in it."""
+    """Read items of several tables. Keys that do not fit into the response are returned as unprocessed."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchGetItem")
     if sum(len(asked.keys) for asked in request.request_items.values()) > MAX_READS:

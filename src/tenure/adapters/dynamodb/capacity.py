@@ -1,4 +1,4 @@
-"""What operations would be billed for. Clients that ask are told; nothing here limits anybody."""
+"""Computes the capacity units that AWS would bill. They are reported on request and never enforced."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ WRITE_BYTES = 1024
 
 
 def read_units(size: int, *, consistent: bool) -> float:
-    """Units of reading so many bytes."""
+    """The capacity units for reading `size` bytes."""
     units = max(1, -(-size // READ_BYTES))
     return units if consistent else units / 2
 
 
 def write_units(size: int) -> int:
-    """Units of writing so many bytes."""
+    """The capacity units for writing `size` bytes."""
     return max(1, -(-size // WRITE_BYTES))
 
 
@@ -32,7 +32,7 @@ class Bill:
     """What one request used of each table and index."""
 
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
-        """For a client that wants INDEXES, TOTAL or nothing; a transaction costs twice and says what for."""
+        """`wanted` is ReturnConsumedCapacity. A transaction costs double, and lists reads and writes separately."""
         self.wanted = wanted not in {None, "NONE"}
         self.detailed = wanted == "INDEXES"
         self.transaction = transaction
@@ -83,7 +83,7 @@ class Bill:
         return entry
 
     def units(self, name: str, units: float) -> dict[str, float]:
-        """Units as they are told."""
+        """Format capacity units for the response."""
         return {"CapacityUnits": units, **({self.kinds[name]: units} if self.transaction else {})}
 
     def on(self, answer: dict[str, Any]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""What the members of a request mean: conditions, updates and projections, by expressions or by old parameters."""
+"""Turns a request's expressions or legacy parameters into conditions, updates and projections."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ["condition", "only_one_kind", "projection", "substitutions", "update"
 
 
 def only_one_kind(old: dict[str, Any], new: dict[str, Any]) -> None:
-    """Refuse a request with old parameters and expressions."""
+    """Refuse a request that mixes legacy parameters and expressions."""
     given_old = [name for name, value in old.items() if value is not None]
     given_new = [name for name, value in new.items() if value is not None]
     if given_old and given_new:
@@ -35,10 +35,10 @@ def only_one_kind(old: dict[str, Any], new: dict[str, Any]) -> None:
 def substitutions(
     names: dict[str, str] | None, values: dict[str, Any] | None, expressions: dict[str, str | None]
 ) -> Substitutions:
-    """What the request gives its expressions.
+    """Return the request's expression attribute names and values.
 
     Raises:
-        ApiError: it makes no sense, or there is no expression that could use it.
+        ApiError: they are invalid, or there is no expression that could use them.
     """
     if all(text is None for text in expressions.values()):
         if names is not None:
@@ -53,7 +53,7 @@ def substitutions(
 
 
 def condition(request: Conditional, given: Substitutions) -> Judge | None:
-    """What must be true of the item as it is, by the request's expression."""
+    """Bind the request's ConditionExpression."""
     text = request.condition_expression
     if text is None:
         return None
@@ -62,7 +62,7 @@ def condition(request: Conditional, given: Substitutions) -> Judge | None:
 
 
 def expected(request: SingleWrite) -> Judge | None:
-    """The same by the old parameter."""
+    """Bind the legacy parameter Expected."""
     if request.expected is None:
         if request.conditional_operator is not None:
             raise invalid("ConditionalOperator cannot be used without Filter or Expected")
@@ -75,7 +75,7 @@ def expected(request: SingleWrite) -> Judge | None:
 
 
 def single_condition(request: SingleWrite) -> Judge | None:
-    """What PutItem or DeleteItem wants to be true, either way."""
+    """Return the condition of PutItem or DeleteItem, in either syntax."""
     if (
         request.condition_expression is None
         and request.expected is None
@@ -131,7 +131,7 @@ def update_and_condition(request: UpdateItem) -> tuple[Update, Judge | None]:
 
 
 def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:
-    """What of items is wanted, either way."""
+    """Return the request's projection, in either syntax."""
     old, new, names = request.attributes_to_get, request.projection_expression, request.expression_attribute_names
     if old is None and new is None and names is None:
         return None
@@ -143,7 +143,7 @@ def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:
 
 
 def projection(text: str | None, attributes: Iterable[str] | None, given: Substitutions) -> Branch[bool] | None:
-    """What of an item is wanted: a tree of paths, or None for all."""
+    """Return a projection as a tree of paths, or None for the whole item."""
     if text is None and attributes is None:
         return None
     which = "ProjectionExpression"

@@ -1,17 +1,16 @@
-"""Writes that are repeated are done once.
+"""Deduplicates retried writes.
 
-SDKs mark every request with an id that their own retries keep, and send those byte for byte the same. The answer of a
-write is kept under a digest of both, in the transaction that did the write, so a repetition gets the answer and
-changes nothing, on whichever member and after whatever change of leader it arrives. The token of TransactWriteItems,
-which an application may choose and use again, works the same way for longer.
+SDKs give each request an id, and resend it byte for byte when they retry. A write stores its response under a digest of
+the id and the body, in its own transaction. A retry gets that response and changes nothing, on any member and after any
+change of leader. The client token of TransactWriteItems works the same way, but lasts longer.
 
-Answers lie in periods of time, so that a whole period can be dropped.
+Responses are grouped by time period, so that a whole period can be dropped.
 
-An answer may be as large as an item (`ReturnValues`). The first large ones of a period are kept whole, so that
-members of earlier builds can give them, too. Of the others each attribute is kept by itself, under a digest of what
-it is: who adds to a counter in a large item a thousand times has the rest of the item kept once. And there is a
-limit: beyond it the attributes that served longest ago go first. Then a repetition still changes nothing, but is told
-that its answer is gone.
+A response can be as large as an item (`ReturnValues`). The first large ones of a period are stored whole, so that
+members of earlier releases can return them too. Later ones store each attribute separately under a digest of its
+content. A thousand increments of a counter in a large item therefore store the rest of the item once. Above a limit,
+the least recently used attributes are dropped. A retry then still changes nothing, but is told that its response is
+gone.
 """
 
 from __future__ import annotations
@@ -40,13 +39,13 @@ SMALL_BYTES = 512  # answers up to here are kept as they are
 PART_BYTES = 128  # attributes up to here are not worth a key
 MAX_PARTS_BYTES = 64 << 20  # for each member
 MAX_WHOLE_BYTES = 4 << 20  # of a period, for each member
-PART = b"\xff" * 4  # what keys of parts begin with in their period, behind those of answers
-PARTED = b"\x00"  # how an answer in parts begins: no JSON does
+PART = b"\xff" * 4  # key prefix of parts within a period; sorts after the responses
+PARTED = b"\x00"  # first byte of a split response; JSON never starts with it
 ENCODER = msgspec.json.Encoder()
 
 
 class Memory(NamedTuple):
-    """Where answers of one kind lie, and for how long at least."""
+    """The key prefix for one kind of stored response, and its minimum retention."""
 
     start: bytes
     period_s: int
@@ -56,11 +55,11 @@ class Memory(NamedTuple):
         return int(now // self.period_s)
 
     def key(self, period: int, digest: bytes = b"") -> bytes:
-        """Where an answer of a period lies."""
+        """The key of a stored response."""
         return self.start + period.to_bytes(PERIOD_BYTES, "big") + digest
 
     def find(self, reader: Reader, now: float, digest: bytes) -> bytes | None:
-        """The answer that was given, in this period or a neighbour of it."""
+        """Find a stored response in this period or an adjacent one."""
         here = self.period(now)
         for period in (here, here - 1, here + 1):
             answer = reader.get(self.key(period, digest))
@@ -78,7 +77,7 @@ class InParts(Struct, array_like=True):
 
     Attributes:
         rest: the answer without its large attributes.
-        parts: the keys of the large ones, behind that of their period.
+        parts: the keys of the large ones, without their period's prefix.
     """
 
     rest: dict[str, Any]
@@ -86,10 +85,9 @@ class InParts(Struct, array_like=True):
 
 
 class Parts:
-    """The parts that this member keeps for repetitions, the one that served longest ago first.
+    """The response parts that this member has stored, least recently used first.
 
-    A write that is given up or begun anew may leave more in here than in the store. That does no harm: a part that is
-    not there can be dropped as well.
+    An aborted or restarted write may leave parts listed here that are not in the store. Dropping those is harmless.
     """
 
     def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
@@ -113,7 +111,7 @@ class Parts:
         return False
 
     def keep(self, writer: Writer, period: int, content: bytes) -> bytes:
-        """Keep a part, if it is not there yet; its key behind that of the period."""
+        """Store a part unless it exists. Returns its key without the period's prefix."""
         digest = PART + digest_of(content)
         key = INVOCATIONS.key(period, digest)
         if writer.get(key) is None:
@@ -137,9 +135,9 @@ class Parts:
 def answered_once(
     work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: Parts
 ) -> Callable[[Writer], bytes]:
-    """The same work, done for the first of the requests that are the same."""
+    """Wrap `work` so that only the first of identical requests executes it."""
     digest = digest_of(invocation, operation.encode(), body)
-    surplus: list[bytes] = []  # of all attempts: what one that was given up would have dropped is still there
+    surplus: list[bytes] = []  # collected over all attempts, because an aborted attempt drops nothing
 
     def once(writer: Writer) -> bytes:
         found = INVOCATIONS.find(writer, now, digest)
@@ -161,7 +159,7 @@ def answered_once(
 
 
 def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
-    """What is kept of a large answer under its own key; the rest are parts."""
+    """Store a large response's parts, and return what goes under its own key."""
     small: dict[str, Any] = {}
     large: dict[str, bytes] = {}
     for name, value in answer["Attributes"].items():
@@ -175,7 +173,7 @@ def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> by
 
 
 def put_together(reader: Reader, kept: bytes) -> bytes:
-    """The answer that was taken apart.
+    """Reassemble a response from its parts.
 
     Raises:
         ApiError: a part is no longer kept.
@@ -196,10 +194,10 @@ def put_together(reader: Reader, kept: bytes) -> bytes:
 def tokened_once(
     work: Callable[[Writer], Answer], now: float, token: str, content: bytes, repeated: bytes, *, expires: bool
 ) -> Callable[[Writer], bytes]:
-    """The same work, done once for a client's token; a repetition is answered with `repeated`.
+    """Wrap `work` so that it runs once per client token. A retry is answered with `repeated`.
 
-    A client may use a token anew after ten minutes. Where keys of the store can end (`expires`) it is forgotten then,
-    else with its period, up to ten minutes later.
+    A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token is forgotten then.
+    Otherwise it goes with its period, up to ten minutes later.
     """
     digest = digest_of(token.encode())
     meant = digest_of(content)
@@ -223,7 +221,7 @@ def tokened_once(
 
 
 def digest_of(*parts: bytes) -> bytes:
-    """A short name for parts, which also says where one ends."""
+    """Return a short digest of the parts that also depends on their boundaries."""
     digest = blake2b(digest_size=ID_BYTES)
     for part in parts:
         digest.update(len(part).to_bytes(8, "big"))
@@ -232,7 +230,7 @@ def digest_of(*parts: bytes) -> bytes:
 
 
 def old_answers(reader: Reader, now: float) -> Iterator[bytes]:
-    """The keys of answers that nobody will ask for again."""
+    """Yield the keys of responses that are too old to be retried."""
     for memory in (INVOCATIONS, TOKENS):
         for key, _ in few_at_a_time(reader, memory.start, memory.key(max(memory.period(now) - 1, 0))):
             yield key

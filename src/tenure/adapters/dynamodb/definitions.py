@@ -1,4 +1,4 @@
-"""From the definition of a table or an index in a request to its schema, with the refusals that belong to it."""
+"""Validates the table and index definitions of a request, and converts them to schemas."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def new_indexes(
 
 
 def check_together(indexes: list[Index]) -> None:
-    """What only all indexes of a table together can get wrong."""
+    """Check the constraints that span all indexes of a table."""
     seen: set[str] = set()
     for index in indexes:
         if index.name in seen:
@@ -157,7 +157,7 @@ def new_index(given: NewIndex, *, everywhere: bool, on_demand: bool) -> Index:
 
 
 def check_projection(projection: Projection) -> None:
-    """A type must be given, and attributes with one type only."""
+    """A projection needs a type, and NonKeyAttributes exactly if that is INCLUDE."""
     kind, attributes = projection.projection_type, projection.non_key_attributes
     if kind is None:
         raise invalid(f"{START}Unknown ProjectionType: null")
@@ -175,7 +175,7 @@ def units_of(throughput: Throughput | None) -> tuple[int, int]:
 
 
 def most_requests_of(given: MostRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """The most units of reading and writing that are billed; -1: as many as there are. None: nothing was ever said."""
+    """The maximum on-demand read and write units. -1: unlimited. None: never set."""
     if given is None:
         return before
     reads, writes = before or (-1, -1)
@@ -186,7 +186,7 @@ def most_requests_of(given: MostRequests | None, before: tuple[int, int] | None 
 
 
 def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """The units of reading and writing that were asked for ahead of need; None or 0: none were."""
+    """The warm read and write units. None or 0: not set."""
     if given is None:
         return before
     reads, writes = before or (0, 0)
@@ -194,7 +194,7 @@ def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None =
 
 
 def tags_of(tags: Iterable[Tag], before: dict[str, str] | None = None) -> dict[str, str]:
-    """Labels by their keys, with those that were there before."""
+    """Return the tags by key, merged with the existing ones."""
     given: dict[str, str] = {}
     for tag in tags:
         if tag.key in given:

@@ -1,4 +1,4 @@
-"""A table as DescribeTable tells it."""
+"""Builds the table descriptions that DescribeTable and related operations return."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ COUNTS = b"N"
 
 
 def arn(table: str, circumstances: Circumstances) -> str:
-    """The name by which tags and streams know a table."""
+    """A table's ARN."""
     return f"arn:aws:dynamodb:{circumstances.region}:{circumstances.account}:table/{table}"
 
 
 def stream_arn(table: Table, circumstances: Circumstances) -> str:
-    """The name of a table's stream."""
+    """The ARN of a table's stream."""
     assert table.stream is not None
     return f"{arn(table.name, circumstances)}/stream/{table.stream.label}"
 
@@ -43,7 +43,7 @@ def counted(reader: Reader, number: int) -> tuple[int, int]:
 
 
 def described(reader: Reader, table: Table, circumstances: Circumstances) -> dict[str, Any]:
-    """Everything that clients look at."""
+    """Return the full description of a table."""
     items, size = counted(reader, table.number)
     told: dict[str, Any] = {
         "TableName": table.name,
@@ -98,7 +98,7 @@ def described_as_deleted(table: Table, circumstances: Circumstances) -> dict[str
 
 
 def described_index(table: Table, index: Index, items: int, size: int, circumstances: Circumstances) -> dict[str, Any]:
-    """One index. It is told the table's size, since its entries hold no items of their own."""
+    """Describe one index. It reports the table's size, because its entries hold no items."""
     told: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, circumstances)}/index/{index.name}",
@@ -132,7 +132,7 @@ def throughput(units: tuple[int, int]) -> dict[str, int]:
 
 
 def billing(table: Table) -> dict[str, Any]:
-    """Since when requests are billed, where they are."""
+    """Describe the billing mode of an on-demand table."""
     if table.on_demand_since is None:
         return {}
     since = {"BillingMode": "PAY_PER_REQUEST", "LastUpdateToPayPerRequestDateTime": table.on_demand_since}
@@ -140,14 +140,14 @@ def billing(table: Table) -> dict[str, Any]:
 
 
 def most_requests(table: Table, units: tuple[int, int] | None) -> dict[str, Any]:
-    """The most units a second that would be billed, as far as there are limits."""
+    """Describe the on-demand throughput limits, if any."""
     names = ("MaxReadRequestUnits", "MaxWriteRequestUnits")
     limits = {name: most for name, most in zip(names, units or (-1, -1), strict=True) if most >= 0}
     return {"OnDemandThroughput": limits} if limits and table.on_demand_since is not None else {}
 
 
 def warm(units: tuple[int, int], wanted: tuple[int, int] | None) -> dict[str, Any]:
-    """What Terraform waits for."""
+    """Describe the warm throughput, which Terraform waits for."""
     reads, writes = wanted or (0, 0)
     return {
         "ReadUnitsPerSecond": reads or units[0] or 12_000,

@@ -1,4 +1,4 @@
-"""The errors that DynamoDB's clients know, by the names under which their exceptions are found."""
+"""DynamoDB's errors, with the names that SDKs map to exceptions."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ CAPITALS = {"SerializationException", "TransactionCanceledException", "Idempoten
 
 
 class ApiError(Exception):
-    """An answer that a client's exception is made of.
+    """An error response, which the client's SDK raises as an exception.
 
     Attributes:
         name: the exception's name in every SDK.
-        status: of HTTP.
+        status: the HTTP status code.
         members: what the answer carries besides its message.
         retry_after_ms: how long the client should wait before it tries again, where that helps.
     """
@@ -52,18 +52,18 @@ class ApiError(Exception):
         self.retry_after_ms = retry_after_ms
 
     def body(self) -> dict[str, Any]:
-        """The JSON object that says it."""
+        """Return the JSON body of the response."""
         member = "Message" if self.name in CAPITALS else "message"
         return {"__type": FAMILIES.get(self.name, DATA) + self.name, member: self.message, **self.members}
 
 
 def invalid(message: str) -> ApiError:
-    """The request makes no sense, or not for this table."""
+    """The error for a request that is invalid, in general or for this table."""
     return ApiError("ValidationException", message)
 
 
 def malformed(message: str) -> ApiError:
-    """The request's JSON is none, or has members of other types."""
+    """The error for a body that is not JSON or has fields of the wrong type."""
     return ApiError("SerializationException", message)
 
 
@@ -73,6 +73,6 @@ def not_found(message: str = "Requested resource not found") -> ApiError:
 
 
 def condition_failed(item: Any = None) -> ApiError:
-    """The condition is false; `item` is what it was false of, if the client asked for it."""
+    """The error for a failed condition. It includes `item` if the client asked for it."""
     members = None if item is None else {"Item": item}
     return ApiError("ConditionalCheckFailedException", "The conditional request failed", members=members)

@@ -1,4 +1,4 @@
-"""`Front`: a complete HTTP request in, a complete answer out; its callers read and write the connection."""
+"""`Front`: turns a complete HTTP request into a complete response. Its callers handle the connection."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PAGES = "Web pages are answered only where access keys are configured"
 
 
 class Response(NamedTuple):
-    """An answer, with its headers but those of the connection."""
+    """A response, with all headers except those about the connection."""
 
     status: int
     headers: list[tuple[bytes, bytes]]
@@ -46,14 +46,14 @@ class Front:
         self.accept(verifier)
 
     def accept(self, verifier: Verifier | None) -> None:
-        """Answer the requests that `verifier` accepts, and no others, from now on, whichever way they go."""
+        """From now on, accept only requests that `verifier` accepts, on both the fast and the general path."""
         self.verifier = verifier
         self.point_reads = point_reads(self.service.space, verifier)
 
     def respond(self, method: str, path: str, headers: Headers, body: bytes) -> Response | Awaitable[Response]:
         """Answer a request, at once where nothing must be waited for."""
         if self.verifier is None and b"origin" in headers:
-            # Whatever page somebody here looks at would reach everything: browsers get no leave and no answer.
+            # Without signatures, any web page opened on this machine could reach the data, so refuse browsers.
             headers = {name: text for name, text in headers.items() if name != b"origin"}
             if method == "POST":
                 return finished(refusal(ApiError("AccessDeniedException", PAGES, status=403)), headers)
@@ -67,8 +67,8 @@ class Front:
             return Response(404, common(headers), b"")
         try:
             if self.verifier is not None:
-                # By this machine's wall clock, not by the group's date: a request is signed by a clock outside the
-                # group, and its signature is judged before a leader is needed, from whom the date would come.
+                # Use this machine's wall clock, not the group's date. The client signs with its own clock, and the
+                # check must work without a leader.
                 self.verifier.verify(method, path, headers, body, time.time())
         except ApiError as error:
             return finished(refusal(error), headers)
@@ -99,7 +99,7 @@ def finished(reply: Reply, headers: Headers) -> Response:
 
 
 def common(headers: Headers) -> list[tuple[bytes, bytes]]:
-    """What every answer has: a name for the request and, for a browser, leave to read it."""
+    """The headers of every response: a request id and, for a browser, CORS permission."""
     fields = [(b"x-amzn-requestid", b"%052X" % getrandbits(208))]
     if b"origin" in headers:
         fields += [(b"access-control-allow-origin", b"*"), (b"access-control-expose-headers", EXPOSED)]
@@ -107,7 +107,7 @@ def common(headers: Headers) -> list[tuple[bytes, bytes]]:
 
 
 def preflight(headers: Headers) -> list[tuple[bytes, bytes]]:
-    """Leave for what a browser says that it will send."""
+    """The headers that answer a CORS preflight request."""
     if b"origin" not in headers:
         return []
     fields = [(b"access-control-max-age", MAX_AGE_S)]
@@ -119,12 +119,12 @@ def preflight(headers: Headers) -> list[tuple[bytes, bytes]]:
 
 
 def too_large() -> Response:
-    """A body over the limit, which is not read to its end."""
+    """The response to a body over the size limit."""
     error = ApiError("RequestEntityTooLarge", "Request body is too large", status=413)
     return finished(refusal(error), {})
 
 
 def too_much() -> Response:
-    """A request that finds no room, since too many others are being answered."""
+    """The response when too many other requests are in progress."""
     error = ApiError("ServiceUnavailable", "Too many requests are held", status=503, retry_after_ms=RETRY_AFTER_MS)
     return finished(refusal(error), {})

@@ -1,7 +1,7 @@
 """`Connection`: HTTP/1.1 over one connection of an event loop.
 
-Requests of a connection are answered one after the other, in order. What is read ahead is bounded: while one is being
-answered and another is complete, nothing more is read, and a client that does not take its answers is waited for.
+A connection's requests are answered in order. Read-ahead is bounded: reading pauses while one request is being answered
+and another is complete. Answering pauses while the client does not read.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MAX_HEAD_BYTES = 64 * 1024
 MAX_HELD_BYTES = 256 * 1024 * 1024  # of all requests that are not answered yet
 MAX_AHEAD = 16  # complete requests that wait
 LINGER_S = 2.0
-IDLE_S = 120.0  # also for a request that does not come to its end
+IDLE_S = 120.0  # also applies to an incomplete request
 
 REASONS = {status.value: status.phrase.encode() for status in HTTPStatus}
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -37,7 +37,7 @@ BAD_REQUEST = Response(400, [], b"")
 
 
 class Request(NamedTuple):
-    """A request that has come to its end."""
+    """A completely received request."""
 
     method: str
     path: str
@@ -54,7 +54,7 @@ class Clients:
         self.held_bytes = 0
 
     async def watch(self) -> None:
-        """Hang up on those who have sent nothing whole for too long, until cancelled."""
+        """Close connections that have sent no complete request for too long. Runs until cancelled."""
         while True:
             await asyncio.sleep(IDLE_S / 10)
             too_long_ago = asyncio.get_running_loop().time() - IDLE_S
@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
     """One client."""
 
     def __init__(self, front: Front, clients: Clients) -> None:
-        """It enters itself among the `clients`, and leaves."""
+        """The connection adds itself to `clients`, and removes itself when it closes."""
         self.front = front
         self.clients = clients
         self.loop = asyncio.get_running_loop()
@@ -99,12 +99,12 @@ class Connection(asyncio.Protocol):
     # What the event loop calls.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """A client is there."""
+        """Register a new client."""
         self.transport = cast("asyncio.Transport", transport)
         self.clients.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """It is gone. What it had asked for is carried out all the same."""
+        """Unregister the client. A request in progress is still executed."""
         self.closing = True
         self.clients.connections.discard(self)
         self.forget()
@@ -112,15 +112,15 @@ class Connection(asyncio.Protocol):
         self.transport = None
 
     def pause_writing(self) -> None:
-        """The client does not take its answers."""
+        """Pause, because the client is not reading its responses."""
         self.writable.clear()
 
     def resume_writing(self) -> None:
-        """It does again."""
+        """Resume, because the client is reading again."""
         self.writable.set()
 
     def data_received(self, data: bytes) -> None:
-        """Read on."""
+        """Parse received bytes."""
         if self.closing:
             return
         if not self.reading and self.answering is None and self.answer_at_once(data):
@@ -132,7 +132,7 @@ class Connection(asyncio.Protocol):
                 self.refuse(BAD_REQUEST)
 
     def answer_at_once(self, data: bytes) -> bool:
-        """Answer the most frequent of all requests, if that is what came and nothing is before it."""
+        """Try the GetItem fast path, if no earlier request is pending. Returns whether it answered."""
         if self.transport is None or not self.writable.is_set():
             return False
         answer = self.front.point_reads.answer(data)
@@ -204,7 +204,7 @@ class Connection(asyncio.Protocol):
     # Answering.
 
     def answer(self) -> bool:
-        """Answer what waits, in order, up to the first answer that is still to come; whether that was all."""
+        """Answer queued requests in order until one has to wait. Returns whether all were answered."""
         while self.waiting and self.answering is None:
             request = self.waiting.popleft()
             response = self.front.respond(request.method, request.path, request.headers, request.body)
@@ -239,11 +239,11 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def refuse(self, response: Response) -> None:
-        """Answer before the request has come to its end, and hang up."""
+        """Respond before the request is complete, and close the connection."""
         self.last_words(written(response, keep=False))
 
     def last_words(self, words: bytes) -> None:
-        """Say something and hang up, but later: a client that is still sending would lose the words with the line."""
+        """Send a final response, and delay closing: a client that is still sending would otherwise lose it."""
         self.closing = True
         self.forget()
         if self.transport is not None:
@@ -253,13 +253,13 @@ class Connection(asyncio.Protocol):
             self.loop.call_later(LINGER_S, self.transport.close)
 
     def close(self) -> None:
-        """Hang up once what was written has gone."""
+        """Close the connection after flushing its output."""
         self.closing = True
         if self.transport is not None:
             self.transport.close()
 
     def finish(self) -> None:
-        """Hang up, but answer what is being answered."""
+        """Close the connection after the current request is answered."""
         self.closing = True
         if self.answering is None:
             self.close()
@@ -272,7 +272,7 @@ def date_of(second: int) -> bytes:
 
 
 def written(response: Response, *, keep: bool) -> bytes:
-    """A response as it travels."""
+    """Serialise a response."""
     head = [b"HTTP/1.1 %d %s" % (response.status, REASONS.get(response.status, b"Unknown"))]
     head.append(b"date: " + date_of(int(time.time())))
     head += [b"%s: %s" % field for field in response.headers]

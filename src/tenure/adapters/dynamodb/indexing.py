@@ -1,4 +1,4 @@
-"""Entries for items that were there before their index.
+"""Backfills a new index with entries for existing items.
 
 Every write after the index's definition makes its own entries, so it is enough to walk over the table once, in steps,
 and a step that is done twice does no harm.
@@ -25,7 +25,7 @@ STEP_BYTES = 4 << 20  # of entries, which one write looks for and makes
 
 
 def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
-    """Enter the items of one step behind `after` into every index; where to go on, or None at the end."""
+    """Index the next batch of items after `after`. Returns where to continue, or None at the end."""
     start = prefix(table.number)
     first = start if after is None else after + b"\x00"
     size = 0

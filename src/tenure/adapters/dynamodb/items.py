@@ -24,7 +24,7 @@ __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 
 
 def get_item(request: GetItem, _: Circumstances) -> Read:
-    """One item, or what of it is wanted."""
+    """Read one item, or a projection of it."""
     name = table_name(request.table_name)
     key = settle_item(request.key)
     wanted = clauses.wanted(request)
@@ -45,7 +45,7 @@ def get_item(request: GetItem, _: Circumstances) -> Read:
 
 
 def put_item(request: PutItem, circumstances: Circumstances) -> Write:
-    """An item takes the place of another."""
+    """Create or replace an item."""
     item = checked_item(request.item)
     check_returned(request)
     condition = clauses.single_condition(request)
@@ -54,7 +54,7 @@ def put_item(request: PutItem, circumstances: Circumstances) -> Write:
 
 
 def delete_item(request: DeleteItem, circumstances: Circumstances) -> Write:
-    """An item goes."""
+    """Delete an item."""
     key = settle_item(request.key)
     check_returned(request)
     condition = clauses.single_condition(request)
@@ -63,7 +63,7 @@ def delete_item(request: DeleteItem, circumstances: Circumstances) -> Write:
 
 
 def update_item(request: UpdateItem, circumstances: Circumstances) -> Write:
-    """An item changes in places."""
+    """Change attributes of an item."""
     key = settle_item(request.key)
     update, condition = clauses.update_and_condition(request)
     tell = request.return_values_on_condition_check_failure == "ALL_OLD"

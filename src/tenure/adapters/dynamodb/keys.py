@@ -1,4 +1,4 @@
-"""Keys of items as bytes whose order is the order of the values.
+"""Encodes item keys as bytes that sort like the values.
 
 A text or a binary is itself, with its zero bytes escaped and an end mark below every byte; a number is sign, exponent
 and digits. What follows an encoded value never disturbs the order, so whole keys are put together by concatenation.
@@ -13,7 +13,7 @@ __all__ = ["after", "encoded", "hashed", "opening"]
 
 ZERO = b"\x00"
 ESCAPED_ZERO = b"\x00\xff"
-END = b"\x00\x00"  # below an escaped zero, so that a value stands before its continuations
+END = b"\x00\x00"  # sorts below an escaped zero, so that a prefix sorts first
 
 NEGATIVE, NOTHING, POSITIVE = b"\x00", b"\x01", b"\x02"
 SMALLEST_EXPONENT = -130
@@ -29,7 +29,7 @@ def encoded(kind: str, content: str) -> bytes:
 
 
 def opening(kind: str, content: str) -> bytes:
-    """How the encodings of all texts or binaries begin that begin with this one."""
+    """The common prefix of the encodings of all strings or binaries that begin with this one."""
     plain = content.encode() if kind == "S" else a2b_base64(content)
     return plain.replace(ZERO, ESCAPED_ZERO) if ZERO in plain else plain
 
@@ -55,7 +55,7 @@ def number(text: str) -> bytes:
 
 
 def hashed(partition: bytes) -> bytes:
-    """What an encoded partition key is scattered by, so that segments of a scan are of like size."""
+    """Hash an encoded partition key, so that the segments of a scan have similar sizes."""
     return crc32(partition).to_bytes(HASH_BYTES, "big")
 
 

@@ -26,10 +26,10 @@ EXACT = Context(prec=DIGITS, Emax=125, Emin=-130, traps=[Inexact, Overflow, Subn
 
 
 def canonical(text: str) -> str:
-    """The one text of the number that `text` writes.
+    """Return the canonical form of the number in `text`.
 
     Raises:
-        ApiError: it is no number, or none that can be kept exactly.
+        ApiError: it is not a number, or cannot be stored exactly.
     """
     if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) <= DIGITS:
         return text
@@ -63,7 +63,7 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other
         return plain(operation(decimal(one), decimal(other)))
     except Subnormal as trouble:
         raise out_of_range(trouble) from None
-    except DecimalException:  # also of too many digits AWS says so
+    except DecimalException:  # AWS reports too many digits the same way
         raise out_of_range(Overflow()) from None
 
 
@@ -79,7 +79,7 @@ def size(text: str) -> int:
 
 
 def plain(number: Decimal) -> str:
-    """Without exponent and without zeros that say nothing; zero has no sign."""
+    """Format a number without an exponent or redundant zeros. Zero has no sign."""
     if not number:
         return "0"
     return format(number.normalize(EXACT), "f")

@@ -1,4 +1,4 @@
-"""The parameters that came before expressions, translated into the same trees: Expected, AttributeUpdates, filters."""
+"""Translates legacy parameters (Expected, AttributeUpdates, filters) into expression trees."""
 
 from __future__ import annotations
 

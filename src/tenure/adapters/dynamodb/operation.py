@@ -1,4 +1,4 @@
-"""What an operation gives: an answer, or work to be done at one instant of the store.
+"""The result types of operations: an immediate answer, or work to run in one transaction.
 
 Operations check what can be checked without the store when they are called. Their work may be done more than once, so
 it has no effects but its answer and what it writes.
@@ -18,7 +18,7 @@ __all__ = ["Answer", "Circumstances", "Read", "Write"]
 Answer: TypeAlias = dict[str, Any]
 
 
-class Read(NamedTuple):  # made for every request, which a dataclass takes longer for
+class Read(NamedTuple):  # created per request, and faster to create than a dataclass
     """Work that only reads."""
 
     work: Callable[[Reader], Answer]

@@ -1,4 +1,4 @@
-"""What the compiled short way of GetItem must know of tables and keys; see `tenure._dynamodb.point_reads`."""
+"""Supplies table layouts and signing keys to the compiled GetItem fast path, `tenure._dynamodb.point_reads`."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def accepted(verifier: Verifier) -> Signatures:
 
 
 def signed_at(stamp: bytes) -> float:
-    """The Unix time that X-Amz-Date means; 0: it means none."""
+    """Parse X-Amz-Date as Unix time; 0 if it is invalid."""
     try:
         return signature.signed_at(stamp.decode())
     except ApiError:
@@ -57,7 +57,7 @@ def signed_at(stamp: bytes) -> float:
 
 
 def layout(record: bytes) -> Layout:
-    """Where the items of the table lie that a record describes."""
+    """Return the key layout of the table that `record` describes."""
     table = schema.description(record)
     names = table.key.names()
     return Layout(
@@ -69,7 +69,7 @@ def layout(record: bytes) -> Layout:
 
 
 def number(text: bytes) -> bytes | None:
-    """A number as a part of a key; None: it is none."""
+    """Encode a number as part of a key; None if it is invalid."""
     try:
         return keys.number(numbers.canonical(text.decode()))
     except ApiError:

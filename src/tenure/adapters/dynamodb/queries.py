@@ -113,7 +113,7 @@ class Asked:
         """With the old parameters and the expressions that only one of them has."""
         self.request = request
         self.table = table_name(request.table_name)
-        # KeyConditions may stand beside expressions, unless one of these says the same.
+        # KeyConditions may be combined with any expression except KeyConditionExpression.
         alone = {} if new.get("KeyConditionExpression") is not None else {"KeyConditions": None}
         clauses.only_one_kind(
             {
@@ -162,7 +162,7 @@ class Asked:
             )
 
     def filter(self, old: dict[str, Any] | None) -> set[str]:
-        """Prepare the filter; the attributes that it looks at."""
+        """Prepare the filter. Returns the attributes that it reads."""
         text = self.request.filter_expression
         which = "FilterExpression"
         if text is not None:
@@ -272,7 +272,7 @@ class View:
 
 
 class Page:
-    """One answer in the making."""
+    """A page of results that is being filled."""
 
     def __init__(self, limit: int | None, view: View, judge: Judge | None, *, count_only: bool) -> None:
         self.limit = limit

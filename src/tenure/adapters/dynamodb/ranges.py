@@ -25,7 +25,7 @@ ALLOWED = frozenset({"=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"})
 
 
 class KeyTest(NamedTuple):
-    """What a key attribute must be."""
+    """A condition on one key attribute."""
 
     operator: str
     values: tuple[Value, ...]
@@ -39,7 +39,7 @@ class Range(NamedTuple):
 
 
 def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, KeyTest]:
-    """The tests of a key condition by the attribute that they are of."""
+    """Return the tests of a key condition by attribute name."""
     found: dict[str, KeyTest] = {}
     waiting = [tree]
     while waiting:
@@ -76,7 +76,7 @@ def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, 
 
 
 def key_range(which: str, table: Table, names: KeyNames, number: int, tests: dict[str, KeyTest]) -> Range:
-    """Where the items lie that pass, of a table or an index with these key attributes."""
+    """Return the range of matching items in a table or index with these key attributes."""
     for name in names.names():
         if name == names.partition and name not in tests:
             raise invalid(f"Query condition missed key schema element: {name}")
@@ -113,7 +113,7 @@ def check_value(table: Table, name: str, value: Value, *, sort: bool, whole: boo
 
 
 def sort_range(which: str, start: bytes, test: KeyTest) -> Range:
-    """Where sort keys lie that pass, behind the partition's beginning."""
+    """Return the range of matching sort keys in the partition that begins at `start`."""
     operator, value = test.operator, test.values[0]
     if operator == "begins_with":
         if kind_of(value) == "N":

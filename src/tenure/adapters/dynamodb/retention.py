@@ -1,4 +1,4 @@
-"""How much of every member's memory streams take, and which of their records go.
+"""Measures the memory that streams use, and decides which records to drop.
 
 A record is kept for a day, or until all records together take more than they may: then the stream that takes most loses
 its oldest ones, so that a busy table costs a quiet one nothing. Every member measures, reading each record once: its
@@ -47,11 +47,11 @@ class Sizes:
 
     @property
     def end(self) -> int:
-        """The number behind the last record that was measured."""
+        """The number after the last measured record."""
         return self.first + len(self.sizes)
 
     def follow(self, reader: Reader, stream: Stream) -> bool:
-        """Forget the records that are gone and measure some new ones; whether there may be more."""
+        """Forget dropped records and measure some new ones. Returns whether there may be more."""
         if not self.sizes or reader.get(streams.place(stream.number, self.first)) is None:
             oldest = streams.oldest(reader, stream)
             gone = oldest - self.first
@@ -67,9 +67,9 @@ class Sizes:
         return True
 
     def before(self, date: float, reader: Reader, stream: int) -> int:
-        """The number behind the oldest records that were written before `date`, or behind some of them.
+        """Return the end of the next batch of records written before `date`.
 
-        What stands before an old record is old, though it may say otherwise: the date may have been corrected since.
+        A record that precedes an old record is old too, whatever its date: the date may have been corrected.
         """
         end, distance = self.first, 1
         while distance <= len(self.sizes):
@@ -79,7 +79,7 @@ class Sizes:
         return end
 
     def beyond(self, surplus: int) -> int:
-        """The number behind the oldest records that take `surplus` bytes, or behind some of them."""
+        """Return the end of the next batch of oldest records to drop in order to free `surplus` bytes."""
         end = self.first
         for size in islice(self.sizes, STEP):
             if surplus <= 0:
@@ -108,7 +108,7 @@ class Streams:
         return sum(one.size for one in self.sizes.values())
 
     def follow(self, present: Iterable[Table], reader: Reader) -> bool:
-        """Measure what is new in the streams of these tables; whether there may be more."""
+        """Measure new records in these tables' streams. Returns whether there may be more."""
         found = [table.stream for table in present if table.stream is not None]
         self.sizes = {stream.number: self.sizes.get(stream.number) or Sizes() for stream in found}
         more = [self.sizes[stream.number].follow(reader, stream) for stream in found]
@@ -125,6 +125,6 @@ class Streams:
 
 
 def drop(records: Records, writer: Writer) -> None:
-    """Drop records. Their numbers are never given again, so no harm is done when two members believe to lead."""
+    """Drop records. Numbers are never reused, so this is safe even if two members believe that they lead."""
     for number in range(records.first, records.end):
         writer.delete(streams.place(records.stream, number))

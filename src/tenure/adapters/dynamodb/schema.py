@@ -1,15 +1,15 @@
-"""Tables as the store keeps them, and where the records of a table lie.
+"""Table schemas, and the layout of tables' keys in the store.
 
-Everything of a table lies behind a number that no other table ever has, and so does everything of an index. Dropping
-either is forgetting its number; what lies behind it is cleared away later (`upkeep`). The order of keys:
+All keys of a table or index start with a number that is never reused. Dropping one only forgets its number; `upkeep`
+deletes the data later. The keys are:
 
     T name                          a table's description
     C                               the last number given
     G number                        a number whose records are to be cleared away
     D number hash partition sort    an item
     D number hash partition sort + hash partition sort of the item      an entry of an index; its value: where the + is
-    N number                        how many items and bytes lie behind a number, for large tables
-    A, K time id                    an answer kept for a repetition (`once`)
+    N number                        the item and byte counts of a number, for large tables
+    A, K time id                    an answer kept for a retry (`once`)
 """
 
 from __future__ import annotations
@@ -73,27 +73,27 @@ class KeyNames(Struct, frozen=True):
     sort: str | None = None
 
     def names(self) -> tuple[str, ...]:
-        """Both, or the one."""
+        """The partition key's name, and the sort key's if there is one."""
         return (self.partition,) if self.sort is None else (self.partition, self.sort)
 
 
 class Index(Struct, frozen=True):
-    """Another order of a table's items."""
+    """A secondary index."""
 
     name: str
     number: int
     key: KeyNames
-    everywhere: bool  # global: its partitions are others than the table's
+    everywhere: bool  # a global index, with its own partition key
     projection: Literal["ALL", "KEYS_ONLY", "INCLUDE"] = "ALL"
     attributes: tuple[str, ...] = ()
-    complete: bool = True  # false while items that were there before it are still being entered
+    complete: bool = True  # false while existing items are being backfilled
     units: tuple[int, int] = (0, 0)
     most_requests: tuple[int, int] | None = None
     warm_units: tuple[int, int] | None = None
 
 
 class Expiry(Struct, frozen=True):
-    """The attribute that says when an item ends, and the entries that are sorted by it."""
+    """A table's TTL attribute, and the entries that are sorted by it."""
 
     attribute: str
     number: int
@@ -101,7 +101,7 @@ class Expiry(Struct, frozen=True):
 
 
 class Stream(Struct, frozen=True):
-    """Which changes are kept for readers."""
+    """A table's stream settings."""
 
     number: int
     view: Literal["KEYS_ONLY", "NEW_IMAGE", "OLD_IMAGE", "NEW_AND_OLD_IMAGES"]
@@ -110,10 +110,10 @@ class Stream(Struct, frozen=True):
 
 
 class Table(Struct, frozen=True):
-    """All that is known of a table but its items.
+    """A table's schema and settings.
 
-    Earlier versions read its record, too, as long as a group may go back to one. They ignore members that they do not
-    know, and drop them when they change the table. So a new member has a default, and no item depends on it.
+    Earlier releases read this record too, as long as a group can be downgraded. They ignore unknown fields, and drop
+    them when they change the table. So a new field needs a default, and no item may depend on it.
     """
 
     name: str
@@ -134,7 +134,7 @@ class Table(Struct, frozen=True):
     most_requests: tuple[int, int] | None = None
     warm_units: tuple[int, int] | None = None
     encryption_key: str | None = None
-    recovery_days: int = 0  # for which continuous backups are asked for; there are none
+    recovery_days: int = 0  # the requested backup retention; no backups are made
 
     def index(self, name: str) -> Index:
         """The index of this name.
@@ -148,11 +148,11 @@ class Table(Struct, frozen=True):
         raise invalid(f"The table does not have the specified index: {name}")
 
     def place(self, key: Item) -> bytes:
-        """Where the item with this key lies; the key was checked."""
+        """Return the store key of the item with this validated key."""
         return prefix(self.number) + self.position(self.key, key)
 
     def position(self, names: KeyNames, item: Item) -> bytes:
-        """The part of a place that an item's own attributes make."""
+        """Return the part of a store key that comes from the item's attributes."""
         position = keys.encoded(*only(item[names.partition]))
         position = keys.hashed(position) + position
         return position if names.sort is None else position + keys.encoded(*only(item[names.sort]))
@@ -243,9 +243,10 @@ class Table(Struct, frozen=True):
                 )
 
     def entries(self, item: Item | None, position: bytes, *, former: bool = False) -> dict[bytes, bytes]:
-        """What stands in indexes for an item at `position`. An index leaves out the items that it cannot sort.
+        """Return the index entries of the item at `position`. An index omits items that it cannot sort.
 
-        `former`: also what stands there since a time when only the type mattered, so that it goes with its item.
+        `former` adds the entries of earlier releases, which checked only the type, so that they are deleted with the
+        item.
         """
         found: dict[bytes, bytes] = {}
         if item is None:
@@ -264,7 +265,7 @@ class Table(Struct, frozen=True):
         return found
 
     def behind(self, entry: bytes, value: bytes) -> bytes:
-        """Where the item lies that an index's entry stands for."""
+        """Return the store key of the item that an index entry refers to."""
         return prefix(self.number) + entry[int.from_bytes(value, "big") :]
 
 
@@ -298,7 +299,7 @@ def only(value: Value) -> tuple[str, str]:
 
 
 def prefix(number: int) -> bytes:
-    """What every record behind a number begins with."""
+    """Return the key prefix of a table or index number."""
     return RECORDS + number.to_bytes(NUMBER_BYTES, "big")
 
 
@@ -357,19 +358,19 @@ def drop_table(writer: Writer, table: Table) -> None:
 
 
 def drop_number(writer: Writer, number: int) -> None:
-    """Leave what lies behind a number to be cleared away."""
+    """Schedule the data under a number for deletion."""
     writer.put(DROPPED + number.to_bytes(NUMBER_BYTES, "big"), b"")
 
 
 def tables(reader: Reader, after: str = "") -> Iterator[Table]:
-    """All tables in the order of their names, from the one behind `after`."""
+    """Yield the tables in name order, starting after `after`."""
     first = TABLES + after.encode() + b"\x00" if after else TABLES
     for _, record in reader.items(first, keys.after(TABLES)):
         yield description(record)
 
 
 def few_at_a_time(reader: Reader, first: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """Keys and values with first <= key < end, of which few are in hand at a time: each may be as large as an item."""
+    """Yield the pairs with first <= key < end, fetching few at a time because each may be as large as an item."""
     while True:
         key, found = first, 0
         for key, value in islice(reader.items(first, end), FEW):
@@ -381,7 +382,7 @@ def few_at_a_time(reader: Reader, first: bytes, end: bytes | None) -> Iterator[t
 
 
 def new_number(writer: Writer) -> int:
-    """A number that nothing lies behind."""
+    """Allocate an unused number for a table or index."""
     number = int.from_bytes(writer.get(LAST_NUMBER) or b"", "big") + 1
     writer.put(LAST_NUMBER, number.to_bytes(NUMBER_BYTES, "big"))
     return number

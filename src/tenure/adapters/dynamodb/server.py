@@ -1,7 +1,6 @@
 """`Server`: DynamoDB's protocol on a port, in a thread and an event loop of its own.
 
-A program that embeds a member calls `serve` and goes on. Clients' requests share nothing with the program's own event
-loop but the interpreter.
+`serve` returns at once. Requests do not run on the program's own event loop.
 """
 
 from __future__ import annotations
@@ -79,14 +78,14 @@ class Server:
 
     @property
     def counts(self) -> dict[str, int]:
-        """What of the store streams take on this member; nothing without `upkeep`."""
+        """Return the streams' use of the store on this member; empty without `upkeep`."""
         if self._upkeep is None:
             return {}
         streams = self._upkeep.streams
         return {"stream_records": streams.count, "stream_bytes": streams.size}
 
     def close(self) -> None:
-        """Stop listening, answer what is being answered, and hang up."""
+        """Stop listening, finish the requests in progress, and close the connections."""
         if self._loop.is_closed():
             return
         with contextlib.suppress(TimeoutError):
@@ -104,7 +103,7 @@ class Server:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(CLOSING_S * 2)
 
     async def _listen(self, port: int) -> int:
-        """Begin; the port that it came to be."""
+        """Start listening. Returns the bound port."""
         self._server = await self._loop.create_server(
             lambda: Connection(self._front, self._clients), self.host, port, ssl=self._tls, backlog=BACKLOG
         )
@@ -115,14 +114,14 @@ class Server:
         return int(self._server.sockets[0].getsockname()[1])
 
     async def _follow(self, key_file: KeyFile) -> None:
-        """Accept the access keys that a file holds, whichever these are by then."""
+        """Keep the accepted access keys in step with the file."""
         while True:
             await asyncio.sleep(LOOK_S)
             if key_file.renewed():
                 self._front.accept(Verifier(key_file.secrets))
 
     async def _finish(self) -> None:
-        """End in good order."""
+        """Shut down gracefully."""
         self._server.close()
         for chore in self._chores:
             chore.cancel()
@@ -144,7 +143,7 @@ class Server:
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """A fast one, where it is installed."""
+    """Create an event loop, using uvloop if it is installed."""
     try:
         import uvloop
     except ModuleNotFoundError:
@@ -164,21 +163,21 @@ def serve(
     insecure: bool = False,
     upkeep: bool = True,
 ) -> Server:
-    """Serve DynamoDB's protocol over `store`, beside whatever this process does.
+    """Serve DynamoDB's protocol from `store` on a background thread.
 
     Args:
         store: where tables and items are kept.
         address: "host:port" to listen on; port 0 takes a free one, see `Server.address`.
         keys: secrets by access key id. With them every request must be signed; without them any signature will do.
-        keys_file: a file of such in the place of `keys`, as `~/.aws/credentials`; it is read again when it changes.
+        keys_file: a file to use instead of `keys`, like `~/.aws/credentials`; it is read again when it changes.
         tls: for HTTPS.
-        region: a part of ARNs.
-        account: another.
+        region: the region in ARNs.
+        account: the account id in ARNs.
         insecure: listen on other addresses than loopback although `keys` or `tls` are missing.
         upkeep: also remove what has expired; one member at a time does so.
 
     Raises:
-        InvalidArgument: the address is none, or strangers would reach what is not protected from them.
+        InvalidArgument: the address is invalid, or other machines can reach it and `keys` or `tls` is missing.
         AddressUnavailable: it cannot be listened on.
         CredentialsError: `keys_file` cannot be used.
     """

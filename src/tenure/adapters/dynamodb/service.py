@@ -1,7 +1,7 @@
-"""`Service`: from an operation's name and the bytes of its request to the bytes of its answer.
+"""`Service`: dispatches an operation by name, from request bytes to response bytes.
 
-It knows no HTTP and no signature. What the store raises becomes what SDKs know how to repeat: they try four times, by
-themselves within 0.2 s, so an answer that asks for patience says for how long.
+It knows nothing of HTTP or signatures. Store errors become errors that SDKs retry. By default they try four times
+within 0.2 s, so a response that needs a longer wait says how long.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class Service:
     ) -> Reply | Awaitable[Reply]:
         """Carry out the operation that `target` names.
 
-        `invocation` is the id that an SDK's own repetitions keep. A read that the lease covers is answered at once.
+        `invocation` is the request id that the SDK's retries keep. A read under the lease is answered at once.
         """
         try:
             entry = OPERATIONS.get(target)
@@ -171,7 +171,7 @@ class Service:
         body: bytes,
         invocation: bytes | None,
     ) -> Callable[[Writer], bytes]:
-        """The work of a write, done once for all its repetitions."""
+        """Wrap a write's work so that retries are deduplicated."""
         if isinstance(request, shapes.TransactWriteItems) and request.client_request_token is not None:
             content = msgspec.json.encode(request.transact_items, order="deterministic")
             repeated = ENCODER.encode(transactions.repeated(request))
@@ -198,7 +198,7 @@ def answered(prepared: Read | Write) -> Callable[[Any], bytes]:
 
 
 def space_of(store: Store | Space) -> Space:
-    """Where the tables of a store are; a space is one already."""
+    """Return the space that holds a store's tables. A space is returned unchanged."""
     coordinator = getattr(store, "coordinator", None)
     return cast("Space", store) if coordinator is None else StoreSpace(coordinator)
 
@@ -206,7 +206,7 @@ def space_of(store: Store | Space) -> Space:
 def date(space: Space) -> float:
     """The date in seconds since 1970, from which everything in the tables is reckoned.
 
-    It is the group's, where the space knows one: a machine whose wall clock is wrong ends no item and no record.
+    It is the group's date if available, so that a wrong wall clock cannot expire items or records.
     """
     date_ms: Callable[[], int] | None = getattr(space, "date_ms", None)
     return time.time() if date_ms is None else date_ms() / 1000
@@ -218,7 +218,7 @@ def refusal(error: ApiError) -> Reply:
 
 
 def explained(target: str, error: Exception) -> ApiError:
-    """Whatever went wrong, in words that SDKs act on."""
+    """Convert any exception to an error that SDKs understand."""
     if isinstance(error, ApiError):
         return error
     if not isinstance(error, errors.TenureError):
@@ -231,6 +231,6 @@ def explained(target: str, error: Exception) -> ApiError:
     if isinstance(error, errors.TooLarge):
         return ApiError("ValidationException", str(error))
     if isinstance(error, errors.OutcomeUnknown):
-        # Repeated it is done once: the SDK's id is the same. Others learn that they do not know.
+        # An SDK's retry has the same id and is deduplicated. Other clients learn that the outcome is unknown.
         return ApiError("InternalServerError", str(error), status=500, retry_after_ms=RETRY_AFTER_MS)
     return ApiError("ServiceUnavailable", str(error), status=503, retry_after_ms=RETRY_AFTER_MS)

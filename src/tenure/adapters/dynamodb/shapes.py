@@ -1,7 +1,6 @@
-"""What requests look like: one structure an operation, which refuses other types and values while the JSON is read.
+"""Request schemas: one struct per operation, validated while the JSON is decoded.
 
-Members that nobody knows are ignored, as AWS does, and null is like absent. Attribute values stay as they travel: see
-`values`.
+As on AWS, unknown fields are ignored and null counts as absent. Attribute values stay in wire form: see `values`.
 """
 
 from __future__ import annotations
@@ -94,7 +93,7 @@ class Conditional(Shape):
 
 
 class SingleWrite(Conditional):
-    """The same with what transactions do not have."""
+    """Adds the fields that writes have only outside transactions."""
 
     expected: dict[str, Expected] | None = None
     conditional_operator: Operator = None
@@ -104,13 +103,13 @@ class SingleWrite(Conditional):
 
 
 class PutItem(SingleWrite, kw_only=True):
-    """A new item in the place of an old one."""
+    """Creates or replaces an item."""
 
     item: Attributes
 
 
 class DeleteItem(SingleWrite, kw_only=True):
-    """An item less."""
+    """Deletes an item."""
 
     key: Attributes
 
@@ -182,13 +181,13 @@ class PutRequest(Shape):
 
 
 class DeleteRequest(Shape):
-    """An item less, in a batch."""
+    """A deletion in a batch."""
 
     key: Attributes
 
 
 class WriteRequest(Shape):
-    """One of both."""
+    """A put or a deletion in a batch."""
 
     put_request: PutRequest | None = None
     delete_request: DeleteRequest | None = None
@@ -209,7 +208,7 @@ class TransactPut(Conditional, kw_only=True):
 
 
 class TransactDelete(Conditional, kw_only=True):
-    """An item less, in a transaction."""
+    """A deletion in a transaction."""
 
     key: Attributes
 
@@ -229,7 +228,7 @@ class TransactCheck(Conditional, kw_only=True):
 
 
 class TransactWriteItem(Shape):
-    """One of the four."""
+    """One action of a transaction: a put, deletion, update or condition check."""
 
     put: TransactPut | None = None
     delete: TransactDelete | None = None
@@ -256,7 +255,7 @@ class TransactGet(Shape):
 
 
 class TransactGetItem(Shape):
-    """The same, as it is wrapped."""
+    """The wrapper around a `TransactGet`."""
 
     get: TransactGet
 
@@ -286,7 +285,7 @@ KeySchema = Annotated[list[KeyElement], Meta(min_length=1, max_length=2)]
 
 
 class Projection(Shape):
-    """What of an item an index has."""
+    """The attributes that an index includes."""
 
     projection_type: Literal["ALL", "KEYS_ONLY", "INCLUDE"] | None = None
     non_key_attributes: (
@@ -302,7 +301,7 @@ class Throughput(Shape):
 
 
 class MostRequests(Shape):
-    """The most units a second that are billed where requests are; -1: as many as there are."""
+    """The maximum on-demand units per second; -1: unlimited."""
 
     max_read_request_units: Annotated[int, Meta(ge=-1)] | None = None
     max_write_request_units: Annotated[int, Meta(ge=-1)] | None = None
@@ -334,7 +333,7 @@ class StreamSpecification(Shape):
 
 
 class Tag(Shape):
-    """A label on a table."""
+    """A table's tag."""
 
     key: Annotated[str, Meta(min_length=1, max_length=128)]
     value: Annotated[str, Meta(min_length=0, max_length=256)]
@@ -393,7 +392,7 @@ class DroppedIndex(Shape):
 
 
 class IndexUpdate(Shape):
-    """One of the three."""
+    """The creation, change or deletion of an index."""
 
     create: NewIndex | None = None
     update: ChangedIndex | None = None
@@ -421,7 +420,7 @@ class Recovery(Shape):
 
 
 class UpdateContinuousBackups(Shape):
-    """Begin or stop the backups that it takes."""
+    """Enables or disables point-in-time recovery."""
 
     table_name: TableName
     point_in_time_recovery_specification: Recovery
@@ -435,35 +434,35 @@ class ListTables(Shape):
 
 
 class TimeToLive(Shape):
-    """The attribute that says when an item ends."""
+    """The attribute that holds an item's expiry."""
 
     enabled: bool
     attribute_name: Annotated[str, Meta(min_length=1, max_length=255)]
 
 
 class UpdateTimeToLive(Shape):
-    """Begin or stop dropping old items."""
+    """Enables or disables expiry."""
 
     table_name: TableName
     time_to_live_specification: TimeToLive
 
 
 class TagResource(Shape):
-    """More labels."""
+    """Adds tags."""
 
     resource_arn: Annotated[str, Meta(min_length=1, max_length=1283)]
     tags: list[Tag]
 
 
 class UntagResource(Shape):
-    """Fewer labels."""
+    """Removes tags."""
 
     resource_arn: Annotated[str, Meta(min_length=1, max_length=1283)]
     tag_keys: list[str]
 
 
 class ListTagsOfResource(Shape):
-    """The labels of a table."""
+    """Lists a table's tags."""
 
     resource_arn: Annotated[str, Meta(min_length=1, max_length=1283)]
     next_token: str | None = None
@@ -495,7 +494,7 @@ class GetShardIterator(Shape):
 
 
 class GetRecords(Shape):
-    """Changes from there on."""
+    """Reads stream records from an iterator."""
 
     shard_iterator: Annotated[str, Meta(min_length=1, max_length=2048)]
     limit: Annotated[int, Meta(ge=1, le=1000)] | None = None
@@ -528,10 +527,10 @@ MAX_SHOWN = 1000  # characters of a value in a message
 
 
 def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
-    """The request that `body` writes.
+    """Decode a request body.
 
     Raises:
-        ApiError: it is no JSON, or none of this shape.
+        ApiError: it is not JSON, or does not match the schema.
     """
     try:
         return decoder.decode(body)
@@ -630,7 +629,7 @@ def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[An
 
 
 def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Iterator[tuple[str, Any]]:
-    """What stands at the end of a path, with the path as AWS writes it; several where it leads into a map."""
+    """Yield each value at a path, with the path as AWS writes it. A path into a map has several."""
     if not steps:
         yield ".".join(before), content
         return

@@ -1,4 +1,4 @@
-"""Signature Version 4: who sent a request, and that nobody has changed it on the way.
+"""Verifies AWS Signature Version 4, which proves a request's sender and integrity.
 
 A key's secret never travels. The client signs the request's headers and the digest of its body with a key that is
 derived from the secret, the day, the region and the service's name; here the same is done and compared.
@@ -46,7 +46,7 @@ class Verifier:
         self.secrets = dict(secrets)
 
     def verify(self, method: str, path: str, headers: Mapping[bytes, bytes], body: bytes, now: float) -> None:
-        """Refuse a request that no known key has signed, or long ago; names of headers are in lower case.
+        """Refuse a request without a recent signature by a known key. Header names are in lower case.
 
         Raises:
             ApiError: under the name by which SDKs know it.
@@ -74,7 +74,7 @@ class Verifier:
 
 
 def said(headers: Mapping[bytes, bytes], name: str) -> str:
-    """What a header says; nothing, if it is not there."""
+    """Return a header's value, or an empty string."""
     return headers.get(name.encode(), b"").decode("latin-1")
 
 
@@ -103,7 +103,7 @@ def claimed(header: str) -> Claim:
 
 
 def scope_of(claim: Claim) -> str:
-    """What a signing key is good for."""
+    """Return the credential scope of a claim."""
     return f"{claim.day}/{claim.region}/{claim.service}/aws4_request"
 
 

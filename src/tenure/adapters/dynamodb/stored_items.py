@@ -1,4 +1,4 @@
-"""Items in the store: how one is read, and how one takes the place of another together with its entries in indexes."""
+"""Replaces an item in the store, together with its index entries."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def replace(
     *,
     expired: bool = False,
 ) -> None:
-    """Put the new item, or none, where `record` is at the instant `now`; `expired`: because its time had passed."""
+    """Replace `record` with the new item, or delete it. `expired` means that its TTL caused the change."""
     old, new = changed.old, changed.new
     if new is not None:
         new_record = values.dump(new, changed.new_size)

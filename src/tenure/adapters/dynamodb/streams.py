@@ -1,8 +1,8 @@
-"""Streams: what changed in a table, in the order in which it changed, for a day or as long as there is room.
+"""DynamoDB Streams: a table's changes in order, kept for a day or until their memory limit is reached.
 
-A record is written together with its change, so nobody ever sees one without the other. A stream has one shard, and its
-records are numbered by the store, one after the other, so concurrent writes to a table with a stream take turns. The
-oldest records go first (`retention`), and a reader that is behind them is told so.
+A record is written atomically with its change. A stream has one shard with consecutive record numbers, so concurrent
+writes to a table with a stream are serialised. The oldest records are dropped first (`retention`), and a reader that
+missed them gets an error.
 """
 
 from __future__ import annotations
@@ -66,13 +66,13 @@ class Record(Struct, frozen=True, omit_defaults=True):
 
 
 class Dated(Struct, frozen=True):
-    """The one member of a record that says when it goes."""
+    """Only the date of a record, for retention."""
 
     at: float
 
 
 class Bookmark(Struct, frozen=True, array_like=True):
-    """Where a client goes on reading."""
+    """A client's position in a stream."""
 
     table: str
     label: str
@@ -94,7 +94,7 @@ def check_specification(specification: shapes.StreamSpecification | None) -> Non
 
 
 def specified(writer: Writer, table: Table, specification: shapes.StreamSpecification | None, now: float) -> Table:
-    """The table with its stream begun or ended."""
+    """Return the table with its stream enabled or disabled."""
     if specification is None:
         return table
     running = table.stream is not None and table.stream.enabled
@@ -113,7 +113,7 @@ def specified(writer: Writer, table: Table, specification: shapes.StreamSpecific
 
 
 def note(writer: Writer, table: Table, old: Item | None, new: Item | None, now: float, *, expired: bool) -> None:
-    """Write down a change of an item."""
+    """Append a record for an item's change."""
     stream = table.stream
     item = new if new is not None else old
     if stream is None or not stream.enabled or item is None:
@@ -133,7 +133,7 @@ def note(writer: Writer, table: Table, old: Item | None, new: Item | None, now: 
 
 
 def place(stream: int, number: int) -> bytes:
-    """Where a record lies."""
+    """The store key of a record."""
     return prefix(stream) + RECORD + number.to_bytes(NUMBER_BYTES, "big")
 
 
@@ -157,7 +157,7 @@ def oldest(reader: Reader, stream: Stream) -> int:
 
 
 def check_kept(reader: Reader, stream: Stream, number: int) -> None:
-    """Refuse to go on at a record that was written and is gone."""
+    """Refuse to continue at a record that has been dropped."""
     if number != HORIZON and number <= newest(reader, stream) and reader.get(place(stream.number, number)) is None:
         raise ApiError("TrimmedDataAccessException", TRIMMED)
 
@@ -257,7 +257,7 @@ def written(bookmark: Bookmark) -> str:
 
 
 def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Read:
-    """Changes from an iterator on, and the next iterator; none behind the end of a stream that has ended."""
+    """Return records from an iterator, and the next iterator unless a disabled stream is exhausted."""
     try:
         at = msgspec.json.decode(urlsafe_b64decode(request.shard_iterator), type=Bookmark)
         at.number.to_bytes(NUMBER_BYTES, "big")

@@ -1,4 +1,4 @@
-"""Operations on tables themselves: they are made, described, changed and dropped, and so are their labels."""
+"""The operations that create, describe, update, delete and tag tables."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ CHANGEABLE = frozenset(
 
 
 def missing(name: str) -> str:
-    """How operations on tables say that there is none."""
+    """The message for a table that does not exist."""
     return f"Requested resource not found: Table: {name} not found"
 
 
@@ -145,7 +145,7 @@ def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
 
 
 def describe_table(request: shapes.OfTable, circumstances: Circumstances) -> Read:
-    """What a table is."""
+    """Describe a table."""
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
@@ -168,7 +168,7 @@ def list_tables(request: shapes.ListTables, _: Circumstances) -> Read:
 
 
 def delete_table(request: shapes.OfTable, circumstances: Circumstances) -> Write:
-    """Forget a table; its records are cleared away behind the client's back."""
+    """Delete a table. Its data is removed in the background."""
     name = table_name(request.table_name)
 
     def work(writer: Writer) -> Answer:
@@ -256,7 +256,7 @@ def refuse_same(before: tuple[int, int], after: tuple[int, int]) -> None:
 
 
 def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable, update: shapes.IndexUpdate) -> Table:
-    """The table with one index more, less or changed."""
+    """Return the table with an index added, removed or changed."""
     if update.create is not None:
         if any(index.name == update.create.index_name for index in table.indexes):
             raise invalid("Attempting to create an index which already exists")
@@ -298,7 +298,7 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
 
 
 def update_time_to_live(request: shapes.UpdateTimeToLive, _: Circumstances) -> Write:
-    """Begin or stop dropping items whose time has passed."""
+    """Enable or disable the expiry of items."""
     name = table_name(request.table_name)
     wanted = request.time_to_live_specification
 
@@ -337,7 +337,7 @@ def describe_time_to_live(request: shapes.OfTable, _: Circumstances) -> Read:
 
 
 def named_by(resource: str) -> str:
-    """The table that an ARN names; one of an index or a stream has no labels."""
+    """Return the table that an ARN names. Indexes and streams cannot have tags."""
     match = ARN.fullmatch(resource)
     if match is None or resource.count("/") > 1:
         raise invalid(f"Invalid TableArn: Invalid ResourceArn provided as input {resource}")
@@ -345,13 +345,13 @@ def named_by(resource: str) -> str:
 
 
 def tagged(reader: Reader, resource: str, circumstances: Circumstances) -> Table:
-    """The table whose labels are meant."""
+    """Return the table that a tagging request refers to."""
     name = named_by(resource)
     return find_table(reader, name, f"Requested resource not found: ResourcArn: {arn(name, circumstances)} not found")
 
 
 def tag(request: shapes.TagResource, circumstances: Circumstances) -> Write:
-    """More labels."""
+    """Add tags to a table."""
     if not request.tags:
         raise invalid("Atleast one Tag needs to be provided as Input.")
     named_by(request.resource_arn)
@@ -365,7 +365,7 @@ def tag(request: shapes.TagResource, circumstances: Circumstances) -> Write:
 
 
 def untag(request: shapes.UntagResource, circumstances: Circumstances) -> Write:
-    """Fewer labels."""
+    """Remove tags from a table."""
     if not request.tag_keys:
         raise invalid("Atleast one Tag Key needs to be provided as Input.")
     named_by(request.resource_arn)
@@ -380,7 +380,7 @@ def untag(request: shapes.UntagResource, circumstances: Circumstances) -> Write:
 
 
 def list_tags(request: shapes.ListTagsOfResource, circumstances: Circumstances) -> Read:
-    """The labels of a table, all in one answer."""
+    """List all tags of a table in one response."""
     named_by(request.resource_arn)
 
     def work(reader: Reader) -> Answer:

@@ -41,7 +41,7 @@ def transact_write_items(request: TransactWriteItems, circumstances: Circumstanc
         tables = [find_table(writer, write.table) for write in writes]
         for table, write in zip(tables, writes, strict=True):
             table.check_not_empty(write.key)
-        # Keys that do not fit are reasons; those that do must differ.
+        # Invalid keys become cancellation reasons. Valid keys must be distinct.
         refuse_duplicates(
             (table.place(write.key) for table, write in zip(tables, writes, strict=True) if fits(table, write)), TWICE
         )
@@ -142,7 +142,7 @@ def transact_get_items(request: TransactGetItems, _: Circumstances) -> Read:
 
 
 def places_of(tables: list[Table], given: list[Item]) -> list[bytes]:
-    """Where the items with these keys lie, each in its table.
+    """Return the store keys of these items.
 
     Raises:
         ApiError: a key is empty, or not its table's.
@@ -164,7 +164,7 @@ def places_of(tables: list[Table], given: list[Item]) -> list[bytes]:
 
 
 def repeated(request: TransactWriteItems) -> Answer:
-    """What a repetition of a token is answered with: it cost a read."""
+    """The response to a retried token, which is billed as a read."""
     bill = Bill(request.return_consumed_capacity, transaction=True)
     for one in request.transact_items:
         action = one.put or one.delete or one.update or one.condition_check

@@ -1,7 +1,7 @@
-"""What nobody waits for: dropped tables are cleared away, items end, new indexes are filled, old answers forgotten.
+"""Background work: clears dropped tables, expires items, backfills indexes and forgets old responses.
 
-The member that leads does it, in small writes that look again at what they are about to remove, so no harm is done
-when two believe to lead. What cannot be done for one table keeps no other one waiting.
+The leader does it in small transactions that recheck what they remove, so it is safe even if two members believe that
+they lead. A failure in one table does not delay the others.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ PAUSE_S = 1.0
 SHORT_PAUSE_S = 0.005  # while there is more to do: clients come first
 COUNT_EVERY_S = 3600.0
 STEP = 200  # records removed by one write
-STEP_BYTES = 4 << 20  # of items that end by one write: a stream keeps them once more
+STEP_BYTES = 4 << 20  # of items that one write expires; a stream stores them again
 COUNT_STEP = 2000  # items counted at a time
 FIVE_YEARS_S = 5 * 366 * 24 * 3600
 
@@ -55,7 +55,7 @@ class Count(NamedTuple):
 
 
 class Upkeep:
-    """What one member does of it.
+    """The background work of one member.
 
     Attributes:
         streams: what the records of streams take on this member.
@@ -64,7 +64,7 @@ class Upkeep:
     def __init__(
         self, space: Space, *, clock: Callable[[], float] | None = None, max_stream_bytes: int | None = None
     ) -> None:
-        """`clock`: by which date items end, if not by the group's. `max_stream_bytes`: if not what the settings say."""
+        """`clock` overrides the group's date for expiry. `max_stream_bytes` overrides the setting."""
         self.space = space
         self.clock = partial(date, space) if clock is None else clock
         config: Config = getattr(space, "config", None) or Config()
@@ -85,7 +85,7 @@ class Upkeep:
             await asyncio.sleep(SHORT_PAUSE_S if busy else PAUSE_S)
 
     async def round(self) -> bool:
-        """One step of everything that is due; whether there may be more."""
+        """Do one step of everything that is due. Returns whether there may be more."""
         present = await self.space.read(lambda reader: list(tables(reader)), consistent=False)
         measuring = await self.space.read(partial(self.streams.follow, present), consistent=False)
         if not self.space.leads:
@@ -97,7 +97,7 @@ class Upkeep:
         return any(done) or entering or counting or measuring
 
     async def carry_out(self, chore: Chore, then: Callable[[Any], None] | None = None) -> bool:
-        """Do one thing, and `then` what is to be done with its outcome; whether it could be done."""
+        """Run one chore and pass its result to `then`. Returns whether it succeeded."""
         try:
             outcome = await self.space.write(chore)
         except StoreFull as error:
@@ -125,7 +125,7 @@ class Upkeep:
         return chores
 
     async def enter(self, present: list[Table]) -> bool:
-        """Enter some items of tables into their new indexes; whether there may be more of them."""
+        """Backfill some items into new indexes. Returns whether there may be more."""
         unfinished = {walk_of(table): table.name for table in present if not is_complete(table)}
         self.entered = {walk: self.entered.get(walk) for walk in unfinished}
         entering = False
@@ -135,7 +135,7 @@ class Upkeep:
         return entering
 
     async def count(self, present: list[Table]) -> bool:
-        """Count some items of tables; whether there are any left to count."""
+        """Count some items of tables. Returns whether any are left."""
         now = self.clock()
         self.counts = {table.number: self.counts.get(table.number) or Count(now) for table in present}
         counting = False
@@ -169,7 +169,7 @@ class Upkeep:
                 return
 
     def forget_answers(self, writer: Writer) -> None:
-        """Drop some of the answers that nobody will ask for again."""
+        """Drop some responses that are too old to be retried."""
         for key in list(islice(old_answers(writer, self.clock()), STEP)):
             writer.delete(key)
 
@@ -186,7 +186,7 @@ def is_complete(table: Table) -> bool:
 
 
 def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
-    """Where items lie whose time has passed. Those of more than five years ago are taken for a mistake, as AWS does."""
+    """Yield the store keys of expired items. As on AWS, an expiry more than five years ago is ignored."""
     if table.expiry is None:
         return
     start = prefix(table.expiry.number)
@@ -196,7 +196,7 @@ def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
 
 
 def clear(dropped: bytes, writer: Writer) -> None:
-    """Remove some of the records behind a number, and then the number."""
+    """Remove some records of a dropped table or index, and finally its number."""
     start = prefix(int.from_bytes(dropped[len(DROPPED) :], "big"))
     found = [key for key, _ in islice(few_at_a_time(writer, start, keys.after(start)), STEP)]
     for key in found:
@@ -207,13 +207,13 @@ def clear(dropped: bytes, writer: Writer) -> None:
 
 
 def walk_of(table: Table) -> Walk:
-    """A name for entering a table's items. An index that is added meanwhile begins another walk."""
+    """Identify a table's backfill. Adding another index starts a new one."""
     expiry = 0 if table.expiry is None else table.expiry.number
     return (table.number, expiry, *(index.number for index in table.indexes))
 
 
 def enter(name: str, walk: Walk, after: bytes | None, writer: Writer) -> bytes | None:
-    """One step of a walk; where to go on."""
+    """Do one step of a backfill. Returns where to continue."""
     table = known(writer, name)
     if table is None or walk_of(table) != walk:
         return None
@@ -224,7 +224,7 @@ def enter(name: str, walk: Walk, after: bytes | None, writer: Writer) -> bytes |
 
 
 def count_on(number: int, count: Count, reader: Reader) -> Count:
-    """Count some more of what lies behind a number."""
+    """Count more items of a table."""
     start = prefix(number)
     first = start if count.last is None else count.last + b"\x00"
     step = [
@@ -241,5 +241,5 @@ def count_on(number: int, count: Count, reader: Reader) -> Count:
 
 
 def put(key: bytes, value: bytes, writer: Writer) -> None:
-    """A write that is nothing more."""
+    """Write one key."""
     writer.put(key, value)

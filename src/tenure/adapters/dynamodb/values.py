@@ -73,7 +73,7 @@ def settle(value: Any, level: int = 1) -> None:
     """Check a value that a client sent and bring it into canonical form, in place.
 
     Raises:
-        ApiError: it is no value.
+        ApiError: it is not a valid attribute value.
     """
     if type(value) is not dict:
         raise malformed("Unexpected value type in payload")
@@ -121,7 +121,7 @@ def settle(value: Any, level: int = 1) -> None:
 
 
 def keep_one(value: Value) -> None:
-    """Drop members that say nothing, as AWS does, and refuse what is not one type then."""
+    """Drop meaningless fields, as AWS does, and require that exactly one type remains."""
     for kind in [kind for kind, content in value.items() if content is None or kind not in KINDS]:
         del value[kind]
     if not value:
@@ -156,7 +156,7 @@ def settled_set(kind: str, members: Any) -> list[str]:
 
 
 def check_binary(content: Any) -> None:
-    """Refuse what is not Base64, and Base64 that another text also writes."""
+    """Refuse invalid or non-canonical Base64."""
     if type(content) is not str:
         raise wrong_type(content, "String")
     if len(content) % 4:
@@ -179,7 +179,7 @@ def wrong_type(content: Any, expected: str) -> ApiError:
 
 
 def item_size(item: Item) -> int:
-    """What an item counts, its names included."""
+    """An item's size, including attribute names."""
     return sum(text_size(name) + value_size(value) for name, value in item.items())
 
 
@@ -222,7 +222,7 @@ def load(record: bytes) -> Item:
 
 
 def raw(record: bytes) -> msgspec.Raw:
-    """The item of a record as it travels."""
+    """The item of a record as raw JSON."""
     return msgspec.Raw(memoryview(record)[HEADER_BYTES:])
 
 

@@ -1,4 +1,4 @@
-"""One change of one item, from whichever operation it comes: a condition on the item as it is, and what it becomes."""
+"""A conditional change of one item, shared by all write operations."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class ItemWrite:
         table.check_key(self.key)
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """What shall be there instead of `old`."""
+        """Return the item that replaces `old`, or None to delete it."""
         raise NotImplementedError
 
     def prepare(self, reader: Reader, *, know_old: bool = True) -> Pending:
@@ -54,7 +54,7 @@ class ItemWrite:
         return self.decide(reader, find_table(reader, self.table), know_old=know_old)
 
     def decide(self, reader: Reader, table: Table, *, know_old: bool = True) -> Pending:
-        """The same once the table is known. Without `know_old` the item as it is is read only if it matters."""
+        """Like `prepare`, for a known table. Without `know_old`, the old item is read only if needed."""
         self.check(table)
         place = table.place(self.key)
         record = reader.get(place)
@@ -80,44 +80,44 @@ class Pending:
     changed: Changed
 
     def carry_out(self, writer: Writer, now: float, *, expired: bool = False) -> None:
-        """Do it, at the same instant of the state; `now` is for the stream's readers."""
+        """Perform the write in the same transaction. `now` dates the stream record."""
         replace(writer, self.table, self.place, self.record, self.changed, now, expired=expired)
 
 
 @dataclass(frozen=True, slots=True)
 class Put(ItemWrite):
-    """An item takes the place of another."""
+    """Creates or replaces an item."""
 
     def check(self, table: Table) -> None:
         """Refuse an item that the table cannot have."""
         table.check_item(self.key)
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """The item itself."""
+        """Return the new item."""
         return self.key
 
 
 @dataclass(frozen=True, slots=True)
 class Delete(ItemWrite):
-    """An item goes."""
+    """Deletes an item."""
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """Nothing."""
+        """Return None: the item is deleted."""
         return None
 
 
 @dataclass(frozen=True, slots=True)
 class Check(ItemWrite):
-    """An item stays as it is, if the condition is true."""
+    """Checks a condition without changing the item."""
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """What was there."""
+        """Return the old item."""
         return old
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpdateWithin(ItemWrite):
-    """An item changes in places."""
+    """Changes attributes of an item."""
 
     update: Update
 

@@ -1,15 +1,14 @@
-"""Directories of the first store become directories of today's, offline; `upgrade.py` has the whole of it.
+"""Offline conversion of data directories from the first release's store. Start with `upgrade.py`.
 
-The first store put commands into its log, and every member decided anew what they do. Today's log has their effects. So
-each old command is carried out once more over the state before it, and its effects take its place. This takes nothing
-but the member's snapshot and log: every member is converted by itself, and all come to the same entries, at the same
-indexes and terms.
+The first store logged commands, which every member executed. The current store logs their effects. So the conversion
+replays each old command and replaces it with its effects. It needs only the member's own snapshot and log. Members are
+converted independently, and all arrive at the same entries, indexes and terms.
 
-    commands.py      what an old entry says
-    state.py         the old store, which answers with the effects of a command
+    commands.py      parses old entries
+    state.py         the old store, which returns the effects of a command
     effects.py       effects and states as today's store reads them
     source.py        an old directory: identity, log, snapshot
-    translation.py   its log as today's
+    translation.py   translates the log
     upgrade.py       the new directory, and how it takes the old one's place
 """
 

@@ -1,4 +1,4 @@
-"""Commands of the first store, as its log has them. What it refused is refused here, and changes nothing.
+"""Parses the commands in the first store's log. Commands that it rejected are rejected here too.
 
     command     version u8 = 1, opcode u8, flags u16, count u32, hint u64, instant i64 (ms); then its arguments
     argument    size u32, bytes
@@ -88,7 +88,7 @@ class Command(NamedTuple):
 
 
 def parse(data: bytes, *, inside: bool = False) -> Command | None:
-    """The command; None where the first store answered that it is malformed. `inside`: of a batch."""
+    """Parse a command, or return None if the first store rejected it as malformed. `inside`: part of a batch."""
     if len(data) < HEAD.size or data[0] != VERSION:
         return None
     _, number, flags, count, hint, instant = HEAD.unpack_from(data)

@@ -1,4 +1,4 @@
-"""Effects, as today's store reads them from its log (`_store/effects.pxd`), and a state as its snapshots have it."""
+"""Encodes effects (`_store/effects.pxd`) and snapshots in the current store's formats."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ UNITS_AT_ONCE = 16 << 20
 
 
 def number(value: int) -> bytes:
-    """Seven bits a byte, the lowest first."""
+    """Encode a varint: seven bits per byte, lowest first."""
     out = bytearray()
     while value >= 0x80:
         out.append(value & 0x7F | 0x80)
@@ -28,7 +28,7 @@ def number(value: int) -> bytes:
 
 
 def text(value: bytes) -> bytes:
-    """Bytes behind their number."""
+    """Encode bytes with a length prefix."""
     return number(len(value)) + value
 
 
@@ -39,39 +39,39 @@ class Effects:
         self.written = bytearray()
 
     def take(self) -> bytes:
-        """What was written since the last time."""
+        """Return and clear the effects written so far."""
         found = bytes(self.written)
         self.written.clear()
         return found
 
     def string(self, key: bytes, value: bytes, end: int) -> None:
-        """The key has this value, and ends then."""
+        """Set a key's value and expiry."""
         self.written += STRING + text(key) + number(end) + text(value)
 
     def drop(self, key: bytes) -> None:
-        """The key is gone."""
+        """Delete a key."""
         self.written += DROP + text(key)
 
     def end(self, key: bytes, end: int) -> None:
-        """The key ends then."""
+        """Set a key's expiry."""
         self.written += END + text(key) + number(end)
 
     def append(self, key: bytes, size: int, tail: bytes) -> None:
-        """The value, of `size` bytes, gets a tail."""
+        """Append `tail` to a value of `size` bytes."""
         self.written += SPLICE + text(key) + number(size) + number(0) + text(tail)
 
     def flush(self) -> None:
-        """Nothing is left."""
+        """Delete all keys."""
         self.written += FLUSH
 
 
 def entry(units: int, time_ms: int | None, changes: bytes) -> bytes:
-    """An entry that takes the store so many versions on. The time is said where it has moved."""
+    """Build an entry that advances the store by the given number of versions, with the time if it has changed."""
     return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + number(time_ms)) + changes
 
 
 def pieces(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Iterator[bytes]:
-    """The effects that make these keys, so many bytes at a time."""
+    """Yield the effects that create these keys, in chunks of about `least_bytes`."""
     effects = Effects()
     for key, value, end in items:
         effects.string(key, value, end)

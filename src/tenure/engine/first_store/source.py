@@ -1,8 +1,8 @@
-"""A member's directory of the first store, read without changing it. The caller makes sure that nobody uses it.
+"""Reads a data directory of the first store without changing it. The caller ensures that it is not in use.
 
-Segments and snapshots look as they do today; only the identity's version says that the state machine's bytes are old.
-So the log is read by today's reader, in a folder of links to the segments beside an identity of today's version: what
-is torn and what is damage is decided in one place.
+Segments and snapshots have the current layout; only the version in the identity file marks their payloads as old. So
+the current reader reads the log, from a folder with links to the segments and a current identity file. That way, only
+one piece of code tells a torn tail from damage.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ class Source:
         cluster_id: the cluster that it belongs to.
         member_id: the member that it belongs to.
         starts: how often it was started.
-        roster: who belongs to the group, and where they are.
+        roster: the group's members and addresses.
         segment_bytes: the size of its segments.
         hard: term, vote, commit index and promise.
         snapshot: the newest whole one that the log continues; None: the log has everything.
-        command_index: of the last entry up to the snapshot that was no change of the group.
+        command_index: of the last entry up to the snapshot that was not a membership change.
         command_index_certain: whether that is known. The log may no longer have the entry, and not every change left a
             trace elsewhere.
-        entries: those behind the snapshot.
+        entries: those after the snapshot.
     """
 
     folder: Path
@@ -95,10 +95,10 @@ def belongs_to_store(name: str) -> bool:
 
 
 def is_first(folder: Path) -> bool:
-    """Whether a directory was written by the first store; False: by today's, or a newer one that can tell.
+    """Whether the first store wrote this directory.
 
     Raises:
-        StorageError: and its kinds: it holds no member, or that cannot be known.
+        StorageError: it holds no member, or its identity is unreadable.
     """
     try:
         found = identity_of(folder)
@@ -112,16 +112,16 @@ def is_first(folder: Path) -> bool:
 
 
 def read(folder: Path) -> Source:
-    """All of a directory of the first store but the content of its snapshot.
+    """Read a directory of the first store, except for the contents of its snapshot.
 
     Raises:
-        StorageError: and its kinds: it is not whole, as a start of its own version would say.
+        StorageError: the directory is damaged, and the first release would refuse it too.
     """
     identity = (folder / "identity").read_bytes()[:IDENTITY_BYTES]
     roster = rosters.read(folder)
     if roster is None:
         raise StorageError(
-            f"{folder / rosters.FILE_NAME} is not there: nobody knows who belongs to the group", path=str(folder)
+            f"{folder / rosters.FILE_NAME} is missing, so the group's members are unknown", path=str(folder)
         )
     with tempfile.TemporaryDirectory(prefix="tenure-") as name:
         links = Path(name)
@@ -160,7 +160,7 @@ def owner_of(folder: Path) -> tuple[bytes, int]:
 
 
 def as_todays(identity: bytes) -> bytes:
-    """The identity with the version of today."""
+    """Return the identity with the current format version."""
     made = bytearray(identity)
     struct.pack_into("<I", made, VERSION_AT, TODAYS_VERSION)
     struct.pack_into("<I", made, CHECKSUM_AT, crc32c(made[CHECKED_FROM:], crc32c(made[:CHECKSUM_AT])))
@@ -169,7 +169,7 @@ def as_todays(identity: bytes) -> bytes:
 
 @contextlib.contextmanager
 def named_rightly(links: Path, folder: Path) -> Iterator[None]:
-    """Errors name the file in the member's directory."""
+    """Make errors name the original file instead of the link."""
     try:
         yield
     except CorruptLog as error:
@@ -185,7 +185,7 @@ def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: l
     """The newest whole snapshot that the log continues.
 
     Raises:
-        StorageError: the log has lost its beginning, and no snapshot stands for that.
+        StorageError: the log is compacted, and no snapshot covers its beginning.
     """
     terms = {entry.index: entry.term for entry in entries}
     if base is not None:
@@ -197,10 +197,10 @@ def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: l
         try:
             return snapshots.verify(0, index, term)[0]
         except CorruptLog as error:
-            logger.warning("%s is passed over: it is damaged at offset %d", error.path, error.offset)
+            logger.warning("%s is skipped: it is damaged at offset %d", error.path, error.offset)
             damage = damage or error
     if base is not None and base.index:
-        raise damage or StorageError("the snapshot that the log continues is not there")
+        raise damage or StorageError("the snapshot that the log starts from is missing")
     return None
 
 
@@ -216,7 +216,7 @@ def segment_bytes(segments: list[Path]) -> int:
 
 
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
-    """The index of the last entry up to a snapshot that was no change of the group, and whether that is certain.
+    """Return the snapshot's last index that is not a membership change, and whether that is certain.
 
     The log mostly has these entries still. Where it has not (a new member got the snapshot from the leader), the roster
     has the indexes at which members came and went, but not those at which they were promoted or demoted.
@@ -224,14 +224,14 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
     changes = {one.index for one in roster.entries if one.index}
     index = snapshot.index
     if known.get(index, (0, 0))[0] != snapshot.term:
-        known = {}  # of a leader whose word did not count, or from long before
+        known = {}  # overwritten entries of a deposed leader, or much older ones
     while index > 1 and (known[index][1] != NORMAL if index in known else index in changes):
         index -= 1
     return index, index in known or nobody_promoted(snapshot, roster)
 
 
 def nobody_promoted(snapshot: Snapshot, roster: Roster) -> bool:
-    """Whether members only came up to a snapshot: each vote is one of the founders'."""
+    """Whether every voter in the snapshot is a founder, so that no member was promoted."""
     founders = set(roster.base_voters)
     removed = any(one.address is None for one in roster.entries)
     return not removed and not snapshot.outgoing and set(snapshot.voters) == founders
@@ -259,7 +259,7 @@ def positions(path: Path) -> Iterator[tuple[int, int, int]]:
             _, _, _, _, _, size, _, previous, checksum, count, _ = BATCH_HEAD.unpack(head)
             body = stream.read(size)
             if len(body) < size or crc32c(body, previous) != checksum:
-                return  # torn: nobody was told of it
+                return  # a torn write, never acknowledged
             at = 0
             for _ in range(count):
                 length, record, _, kind, _, _ = RECORD_HEAD.unpack_from(body, at)

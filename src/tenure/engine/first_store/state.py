@@ -1,7 +1,7 @@
-"""The first store: it carries a command out, and says the effects that today's store needs for the same.
+"""A reimplementation of the first store that executes a command and returns the equivalent effects.
 
-Every command has a timestamp, the proposer's or the next after the last one, and keys are judged at it. A key that has
-ended stays until a command takes it away, and counts as absent meanwhile.
+Every command has a timestamp: the proposer's, or the next after the previous one. Expiry is checked against it. An
+expired key counts as absent, but stays until a command removes it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["FirstStore", "is_dump"]
 
 DUMP_HEAD = struct.Struct("<8sIIQQQQ")  # name, version, zero, timestamp, ceiling, how many keys, hash
-DUMP_ITEM = struct.Struct("<IIqQ")  # size of the key, of the value, instant of its end, timestamp
+DUMP_ITEM = struct.Struct("<IIqQ")  # key size, value size, expiry, timestamp
 DUMP_NAME, DUMP_VERSION = b"TENUREKV", 1
 COUNTER_BITS = 16
 LEAST, MOST = -(1 << 63), (1 << 63) - 1
@@ -32,29 +32,29 @@ def is_dump(state: bytes) -> bool:
 
 
 class FirstStore:
-    """Its state at one entry of the log."""
+    """The first store's state at one entry of the log."""
 
     def __init__(self) -> None:
-        self.items: dict[bytes, tuple[bytes, int]] = {}  # value, and when it ends in ms; 0: never
+        self.items: dict[bytes, tuple[bytes, int]] = {}  # value, and expiry in ms (0: never)
         self.timestamp = 0  # of the last command; 0: there was none
         self.ceiling = 0  # timestamps up to here may have been used for reads
         self.effects = Effects()
 
     @property
     def now_ms(self) -> int:
-        """When the last command was judged."""
+        """The time of the last command."""
         return self.timestamp >> COUNTER_BITS
 
     @property
     def time_ms(self) -> int:
-        """The latest instant by which anybody may have judged a key. Time goes on from there."""
+        """The latest time at which any expiry may have been checked. The group's time continues from there."""
         return max(self.timestamp, self.ceiling) >> COUNTER_BITS
 
     def load(self, state: bytes) -> None:
-        """Become what a snapshot holds.
+        """Load the state from a snapshot.
 
         Raises:
-            ValueError: it is none, or not whole.
+            ValueError: the snapshot is invalid or incomplete.
         """
         try:
             name, version, _, self.timestamp, self.ceiling, count, _ = DUMP_HEAD.unpack_from(state)
@@ -72,7 +72,7 @@ class FirstStore:
             raise ValueError("the snapshot is not whole")
 
     def contents(self) -> Iterator[tuple[bytes, bytes, int]]:
-        """Key, value and end of all keys."""
+        """Yield the key, value and expiry of every item."""
         return ((key, value, end) for key, (value, end) in self.items.items())
 
     def apply(self, data: bytes) -> bytes:
@@ -86,12 +86,12 @@ class FirstStore:
     # ------------------------------------------------------------------------------------------------------- one key
 
     def find(self, key: bytes) -> tuple[bytes, int] | None:
-        """Its value and end, as the last command sees it."""
+        """Return a key's value and expiry, as of the last command."""
         found = self.items.get(key)
         return None if found is None or 0 < found[1] <= self.now_ms else found
 
     def put(self, key: bytes, value: bytes, end: int) -> None:
-        """Give it a value; one that has ended already goes."""
+        """Set a key, or delete it if the expiry has already passed."""
         if 0 < end <= self.now_ms:
             self.drop(key)
         else:
@@ -99,14 +99,14 @@ class FirstStore:
             self.effects.string(key, value, end)
 
     def drop(self, key: bytes) -> None:
-        """Take it away, whether it has ended or not."""
+        """Delete a key, whether or not it has expired."""
         if self.items.pop(key, None) is not None:
             self.effects.drop(key)
 
     # ------------------------------------------------------------------------------------------------------ commands
 
     def carry_out(self, command: Command) -> None:
-        """Do what it asks for at the present timestamp."""
+        """Execute a command at the current timestamp."""
         match command.opcode:
             case Opcode.BATCH:
                 for one in command.arguments:
@@ -142,7 +142,7 @@ class FirstStore:
                     self.ceiling = max(self.ceiling, command.instant << COUNTER_BITS | (1 << COUNTER_BITS) - 1)
 
     def set_where(self, command: Command) -> None:
-        """SET and CAS: a value, where the one before allows it."""
+        """SET and CAS: set the value if the condition on the old one holds."""
         key, value, flags = command.arguments[0], command.arguments[-1], command.flags
         before = self.find(key)
         if command.opcode is Opcode.SET:
@@ -166,7 +166,7 @@ class FirstStore:
             self.effects.append(key, len(before[0]), tail)
 
     def add(self, key: bytes, delta: bytes) -> None:
-        """INCRBY: what is no number, or would be too large, stays."""
+        """INCRBY: a value that is not a number, or would overflow, stays unchanged."""
         before = self.find(key)
         value = 0 if before is None else integer(before[0])
         if value is None:
@@ -189,7 +189,7 @@ class FirstStore:
 
 
 def may_end(command: Command, end: int) -> bool:
-    """Whether a key that ends then may end at another instant. One that never ends counts as the last to end."""
+    """Whether the command's condition allows changing this expiry. No expiry counts as the latest."""
     if end == 0 and (command.opcode is Opcode.PERSIST or command.flags & Flag.ENDING):
         return False
     if command.flags & Flag.ENDLESS:

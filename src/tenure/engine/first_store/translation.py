@@ -1,8 +1,8 @@
-"""The log of the first store as today's store reads it: entry by entry, each at its index and of its term.
+"""Translates the first store's log to the current format, keeping each entry's index and term.
 
-Every member must come to the same state, versions included, whether it carried out the log or began with a snapshot. A
-snapshot knows its index and nothing of the commands before it. So the version is the index of the last entry that was
-no change of the group: such a change says nothing to the store. Before the first command it is 0, as in an empty store.
+Every member must reach the same state and versions, whether it replays the log or starts from a snapshot. A snapshot
+knows only its index. So the store's version is the index of the last entry that is not a membership change, since those
+never reach the store. Before the first command it is 0, as in an empty store.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ NewEntry = tuple[int, int, bytes, int]  # term, index, data, kind
 
 
 def group_nonce(cluster_id: bytes) -> int:
-    """What tells this group from others of its cluster's name: the same on all members, and never changed."""
+    """Derive the nonce that distinguishes this group from others of the same name. It must never change."""
     return int.from_bytes(hashlib.sha256(b"upgraded" + cluster_id).digest()[:8], "little") | 1
 
 
@@ -40,7 +40,7 @@ def has_commands(entries: Iterable[Entry]) -> bool:
 
 
 def with_founders(source: Source) -> Iterator[NewEntry]:
-    """The log as it is, but that it begins with who founded the group. The old one began with an empty entry.
+    """Yield the log with its first, empty entry replaced by a founding entry.
 
     Raises:
         StorageError: the first entry is something else.
@@ -58,7 +58,7 @@ def with_founders(source: Source) -> Iterator[NewEntry]:
 
 
 def translated(entries: Iterable[NewEntry], store: FirstStore, version: int) -> Iterator[NewEntry]:
-    """The entries with effects in the place of commands. `store` is as before them, and goes along."""
+    """Yield the entries with effects in place of commands, applying each to `store`."""
     for term, index, data, kind in entries:
         if kind != NORMAL:
             yield term, index, data, kind

@@ -1,8 +1,8 @@
-"""A data directory of the first store becomes one of today's, in place, while its member does not run.
+"""Converts a stopped member's data directory from the first store's format, in place.
 
-The new files are built in `upgraded`, whole and durable, before the first old one moves: until then the directory is
-the old one, whatever happens. `exchange.py` does the rest, and the next call of `upgrade` goes on where this one was
-cut off. The old files are kept until somebody removes them.
+The new files are built and synced in `upgraded` before any old file moves, so a crash until then leaves the old
+directory. `exchange.py` then swaps them in. The next call of `upgrade` resumes an interrupted swap. The old files are
+kept until an operator removes them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from tenure.engine.first_store.translation import NewEntry
 
-    Progress = Callable[[int, int], None]  # entries done, of so many
+    Progress = Callable[[int, int], None]  # entries done, and their total
 
 __all__ = ["KEPT", "Upgraded", "is_first", "pending", "upgrade"]
 
@@ -46,7 +46,7 @@ FULL = (errno.ENOSPC, errno.EDQUOT)
 
 @dataclass(frozen=True, slots=True)
 class Upgraded:
-    """What became of a directory, or would.
+    """The result of a conversion or a dry run.
 
     Attributes:
         cluster_id: the cluster that it belongs to.
@@ -74,7 +74,7 @@ class Translation:
 
 
 def pending(directory: str | os.PathLike[str]) -> bool:
-    """Whether a conversion was cut off where only its continuation makes a whole directory again."""
+    """Whether an interrupted conversion must be finished before the directory can be used."""
     return exchange.pending(Path(directory), BUILT)
 
 
@@ -85,7 +85,7 @@ def upgrade(
     dry_run: bool = False,
     progress: Progress = lambda _done, _all: None,
 ) -> Upgraded | None:
-    """Convert a member's directory, or go on where that was cut off. None: there is nothing to do, it is of today.
+    """Convert a directory, or resume an interrupted conversion. Returns None if it has the current format.
 
     Args:
         directory: the member's; it does not run.
@@ -95,15 +95,15 @@ def upgrade(
 
     Raises:
         DirectoryLocked: a member runs there.
-        ForeignCluster: it is not its owner's. Nothing was changed.
+        ForeignCluster: it does not belong to `owner`. Nothing was changed.
         DiskFull: there is no room for the new files beside the old ones. Nothing was changed.
-        StorageError: and its other kinds: it holds no member, or is damaged. Nothing was changed.
+        StorageError: it holds no member, or is damaged. Nothing was changed.
     """
     folder = Path(directory)
     try:
         if not pending(folder) and not is_first(folder):
             if not dry_run:
-                remove_built(folder)  # all that may be left is to sweep up
+                remove_built(folder)  # at most the cleanup remains
             return None
         with DirectoryLock(folder):
             if pending(folder):
@@ -121,7 +121,7 @@ def upgrade(
 
 
 def check_owner(folder: Path, owner: tuple[bytes, int] | None, cluster_id: bytes, member_id: int) -> None:
-    """Raise ForeignCluster where somebody else's directory is about to be converted."""
+    """Raise ForeignCluster if the directory does not belong to `owner`."""
     if owner is None or owner == (cluster_id, member_id):
         return
     found, expected = (
@@ -147,7 +147,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
         sync_directory(folder)
     except BaseException as error:
         with contextlib.suppress(OSError):
-            remove_built(folder)  # a full disk has its room again, and the old version can go on
+            remove_built(folder)  # free the space, so that the old version can keep running
         if isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in FULL):
             raise DiskFull(
                 f"no space left for {folder}: the new files need as much room as the old ones; nothing was changed",
@@ -159,19 +159,19 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
 
 
 def remove_built(folder: Path) -> None:
-    """Take away what an attempt has left that was cut off."""
+    """Remove what an interrupted attempt left behind."""
     with contextlib.suppress(FileNotFoundError):
         shutil.rmtree(folder / BUILT)
 
 
 def finish(folder: Path) -> Upgraded:
-    """Let the new files take the place of the old ones. The caller holds the lock."""
+    """Swap the new files in. The caller holds the lock."""
     about = exchange.exchange(folder, BUILT, belongs_to_store)
     return described(about, folder / about["kept"])
 
 
 def outcome(translation: Translation) -> dict[str, Any]:
-    """What to say of it, once all entries were made."""
+    """Summarise a finished translation."""
     source, store = translation.source, translation.store
     return {
         "cluster_id": str(uuid.UUID(bytes=source.cluster_id)),
@@ -182,7 +182,7 @@ def outcome(translation: Translation) -> dict[str, Any]:
 
 
 def described(about: dict[str, Any], kept: Path | None) -> Upgraded:
-    """The same for callers."""
+    """Convert that summary to an `Upgraded`."""
     return Upgraded(uuid.UUID(about["cluster_id"]), about["member_id"], about["last_index"], about["keys"], kept)
 
 
@@ -190,10 +190,10 @@ def described(about: dict[str, Any], kept: Path | None) -> Upgraded:
 
 
 def translate(source: Source) -> Translation:
-    """The new log, which is made while somebody reads it.
+    """Return the new log, which is generated lazily.
 
     Raises:
-        StorageError: the snapshot cannot be read, or may count versions otherwise than other members.
+        StorageError: the snapshot cannot be read, or may count versions differently from other members.
     """
     entries = with_founders(source)
     store = FirstStore()
@@ -209,9 +209,9 @@ def translate(source: Source) -> Translation:
         return Translation(source, None, entries, 0)
     if store.timestamp and not source.command_index_certain and not any(one.kind == NORMAL for one in source.entries):
         raise StorageError(
-            f"{source.folder}: nothing tells whether entry {source.command_index} changed the group's members, and the "
-            "other members might count versions otherwise: start the former version once more, write a key, and "
-            "upgrade then; nothing was changed",
+            f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so "
+            "other members might count versions differently: start the former version once more, write a key, and "
+            "then upgrade; nothing was changed",
             path=str(source.folder),
         )
     version = source.command_index if store.timestamp else 0
@@ -241,7 +241,7 @@ def build(translation: Translation, built: Path, progress: Progress) -> None:
 
 
 def copy_snapshot(translation: Translation, into: SnapshotFolder) -> None:
-    """The snapshot with the state as today's store has it; that of another state machine as it is."""
+    """Convert the store's snapshot, or copy that of another state machine unchanged."""
     source, store = translation.source, translation.store
     about = source.snapshot
     assert about is not None
@@ -254,7 +254,7 @@ def copy_snapshot(translation: Translation, into: SnapshotFolder) -> None:
 
 
 def batches(entries: Iterator[NewEntry]) -> Iterator[tuple[int, list[NewEntry]]]:
-    """Entries that are written at once, and how many there were with them."""
+    """Yield the running entry count and the next batch to write."""
     batch: list[NewEntry] = []
     size = done = 0
     for one in entries:

@@ -1,1 +1,1 @@
-"""Compiled modules; see the `.pyi` beside each."""
+"""The Raft core, compiled a second time with guards that the simulator can switch off."""

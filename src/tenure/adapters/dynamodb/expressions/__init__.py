@@ -1,1 +1,1 @@
-"""Expressions: `parser` makes trees of their text, its neighbours join trees with a request's names and values."""
+"""DynamoDB expressions: `parser` builds trees, and the other modules bind them to a request's names and values."""

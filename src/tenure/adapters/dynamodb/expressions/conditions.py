@@ -1,7 +1,7 @@
-"""Conditions joined with a request's names and values: a tree becomes a function that judges an item.
+"""Binds a condition tree to a request's names and values, giving a predicate on items.
 
-What the request itself got wrong (the type of one of its values) is refused here, before any item is read. What an item
-has of another type makes a test false.
+Type errors in the request's own values are refused here, before any item is read. A wrong type in an item makes the
+test false.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
 
 
 def bind(which: str, tree: Condition, substitutions: Substitutions) -> Judge:
-    """The function that judges items as `tree`, which the request calls `which`, says."""
+    """Return the predicate for `tree`. `which` names the request parameter, for errors."""
     if isinstance(tree, syntax.Test):
         return TestBinder(which, tree, substitutions).judge()
     if isinstance(tree, syntax.Not):
@@ -77,7 +77,7 @@ def bind(which: str, tree: Condition, substitutions: Substitutions) -> Judge:
 
 
 def names(which: str, tree: Condition, substitutions: Substitutions) -> set[str]:
-    """The attributes that a condition looks at."""
+    """The attributes that a condition reads."""
     found_names: set[str] = set()
     waiting: list[Condition | Operand] = [tree]
     while waiting:
@@ -151,7 +151,7 @@ class TestBinder:
                 raise wrong_operand(self.which, self.operator, constant)
 
     def judge(self) -> Judge:
-        """The function that judges items by this test."""
+        """Return the predicate for this test."""
         name = self.operator
         if name in ORDERS:
             return self.comparison()

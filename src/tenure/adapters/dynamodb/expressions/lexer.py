@@ -1,4 +1,4 @@
-"""Expressions as tokens. Limits of length and of tokens are checked here, before anybody looks at the syntax."""
+"""Splits expressions into tokens. Length and token limits are checked here, before parsing."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PATTERN = re.compile(
 
 
 class Token(NamedTuple):
-    """A word or a symbol, and where it stands."""
+    """A word or a symbol, and its position."""
 
     kind: str
     text: str

@@ -1,7 +1,7 @@
 """One grammar for conditions, filters, key conditions, projections and updates.
 
 Conditions are put together with a stack of their own, so parentheses cost no recursion; operators are counted, so a
-tree is never deeper than their limit. Trees are kept by the text that they were made of.
+tree is never deeper than their limit. Trees are cached by their text.
 """
 
 from __future__ import annotations
@@ -347,7 +347,7 @@ class Parser:
             raise self.tokens.refused(f"The expression contains too many operators; operator count: {self.operators}")
 
     def end(self) -> None:
-        """Nothing may follow."""
+        """Require the end of the expression."""
         if self.tokens.next.kind != "end":
             self.tokens.fail()
 

@@ -71,7 +71,7 @@ def shown(place: Place) -> str:
 
 
 def found(item: Item, place: Place) -> Value | None:
-    """What stands at `place` of an item."""
+    """Return the value at a path of an item."""
     value = item.get(place[0])  # type: ignore[arg-type] # a path begins with a name
     for part in place[1:]:
         if value is None:
@@ -85,7 +85,7 @@ def found(item: Item, place: Place) -> Value | None:
 
 
 def project(item: Item, branch: Branch[T]) -> Item:
-    """What of an item stands at the ends of paths, inside its parents; what is not there is left out."""
+    """Return the parts of an item that the paths select, inside their parents. Missing parts are left out."""
     chosen: Item = {}
     for name, inner in branch.branches.items():
         value = item.get(name)  # type: ignore[arg-type]
@@ -96,7 +96,7 @@ def project(item: Item, branch: Branch[T]) -> Item:
 
 
 def part_of(value: Value, branch: Branch[T]) -> Value | None:
-    """The same of a value; elements of a list move together."""
+    """Project one value. Selected list elements are compacted."""
     if branch.leaf is not None:
         return value
     if "M" in value:

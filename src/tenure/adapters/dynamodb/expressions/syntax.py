@@ -1,6 +1,6 @@
 """What the parser makes of an expression: small immutable trees that know nothing of the request's names and values.
 
-So one tree serves every request that is written the same way; `bind` in its neighbours joins it with names and values.
+So requests with the same expression share a tree. The `bind` functions add each request's names and values.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class Alias(str):
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """Where a value stands in an item: names, aliases and places in lists."""
+    """The path to a value in an item: names, aliases and list indexes."""
 
     parts: tuple[str | int, ...]
 

@@ -1,7 +1,7 @@
-"""Updates joined with a request's names and values.
+"""Binds update expressions to a request's names and values, and applies them to items.
 
-Every operand reads the item as it was before, and every place in a list is counted there: the new item is made in one
-walk along the tree of changed places, which copies what it passes and shares the rest.
+Operands and list indexes refer to the old item. The new item is built in one walk over the changed paths, which copies
+what it visits and shares the rest.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "wrong_type"]
 
-# From the item as it was and what stands at the place now to what shall stand there; None: nothing.
+# Computes a path's new value from the old item and the current value. None removes it.
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
@@ -71,7 +71,7 @@ class Update:
         return {**key, **changed({}, creating.root, {})}
 
     def touched(self, item: Item) -> Item:
-        """What of an item, before or after the update, stands at changed places."""
+        """Return the parts of an item, old or new, that the update changes."""
         return project(item, self.places.root)
 
 
@@ -90,7 +90,7 @@ def changed(content: dict[str, Value], branch: Branch[Change], old: Item) -> dic
 
 
 def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | None:
-    """What shall stand where `value` stands."""
+    """Return the value that replaces `value`."""
     if branch.leaf is not None:
         return branch.leaf.make(old, value)
     if value is None:
