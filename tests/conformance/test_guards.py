@@ -8,10 +8,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tenure._dev.proof.raft.node import RawNode
 from tests.conformance.cluster import Cluster
 from tests.conformance.datadriven import run_file
 from tests.conformance.transcript import parse
+
+from tenure._dev.proof.raft.node import RawNode
 
 SCENARIOS = Path(__file__).parent / "scenarios"
 GUARDS = [

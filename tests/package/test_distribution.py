@@ -64,6 +64,7 @@ def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_o
         name for name in expected if has_stub(name.replace("/", "."))
     }
     assert "tenure/py.typed" in names
+    assert names >= {str(path.relative_to(PACKAGES)) for path in (PACKAGES / "tenure/admin/static").iterdir()}
     assert {PurePosixPath(name).suffix for name in names} & {".pyx", ".cpp", ".c"} == set()
     # of the declarations, only the public interface
     assert {name for name in names if name.endswith((".pxd", ".hpp"))} <= {"tenure/capi.pxd", "tenure/capi.hpp"}

@@ -5,25 +5,47 @@ ever, on every member.
 """
 
 cimport cython
-from libc.stdint cimport int32_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._store.effects cimport end_of
-from tenure._store.elements cimport TYPE_STRING
+from tenure._store.elements cimport (
+    TYPE_STRING, Element, Walk, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
+)
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport BY_KEY, DATABASES, FRONT_BYTES, Item, Key, Root, item_key
 from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of, read_string, string_of
 from tenure._store.space cimport swapped64
 from tenure._store.store cimport store_time_ms
 from tenure._store.tree cimport (
-    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare, tree_count, tree_rank,
+    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count, tree_rank,
 )
 from tenure._store.versions cimport Hold, hold_end, versions_hold, versions_unpin
 
 cdef enum:
     PAGE_BYTES = 1 << 18
     LOOKED_AT = 10000           # keys of one page, whether they are shown or not
+    ELEMENTS_DESCRIBED = 10
+
+
+cdef dict describe_item(const char* base, const Item* item, uint32_t most_bytes):
+    cdef Key key = item_key(item, BY_KEY), string
+    cdef uint32_t front = front_bytes(item.type)
+    cdef Element element
+    cdef Walk walk
+    cdef list elements = []
+    cdef dict facts = {"key": key.bytes[:min(key.size, most_bytes)], "key_size": key.size, "type": item.type}
+    if item.type == TYPE_STRING:
+        string = value_bytes(base, item)
+        return dict(facts, size=string.size, value=string.bytes[:min(string.size, most_bytes)])
+    walk_first(&walk, base, item)
+    while len(elements) < ELEMENTS_DESCRIBED and walk_element(&walk, &element):
+        elements.append((
+            element.key.bytes[front:min(element.key.size, front + most_bytes)],
+            element.value.bytes[:min(element.value.size, most_bytes)]))
+        walk_next(&walk)
+    return dict(facts, size=elements_count(base, item), value=elements)
 
 
 @cython.final
@@ -145,3 +167,30 @@ cdef class Snapshot:
                 cursor_next(&c)
         # backwards, `end` is the key behind the next one
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
+
+    def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t most_bytes, uint32_t database=0):
+        """Facts about up to `most` keys of any type in first <= key < end, after the first `skip` of them.
+
+        Returns:
+            A dict for each of them that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
+            (bytes of a string, elements of a collection) and `value` (a string, or the first elements as pairs of key and
+            value). All bytes are cut to `most_bytes`.
+        """
+        cdef uint32_t tree = self.root(database).databases[database].keys
+        cdef uint64_t _number, count = self.count(first, end, database)
+        cdef int64_t end_ms, now_ms = store_time_ms(self.machine.store)
+        cdef Key low
+        cdef Cursor c
+        cdef list found = []
+        if skip >= count:
+            return found
+        key_of(first, &low)
+        cursor_select(&c, self.base, tree, tree_rank(self.base, tree, low) + skip)
+        for _number in range(min(count - skip, most)):
+            end_ms = end_of(cursor_item(&c))
+            if end_ms == 0 or end_ms > now_ms:
+                facts = describe_item(self.base, cursor_item(&c), most_bytes)
+                facts["ttl_ms"] = end_ms - now_ms if end_ms else None
+                found.append(facts)
+            cursor_next(&c)
+        return found

@@ -7,12 +7,20 @@ meanwhile may hold one sample more or less.
 from __future__ import annotations
 
 import math
+import threading
 import time
 from array import array
+from bisect import bisect_left
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 __all__ = ["Latencies", "Ring", "timer_cost_ns"]
 
 KEPT = 4096
+PROBES = 16
+PROBE_BOUNDS_NS = [digit * 10**power for power in range(1, 6) for digit in (1, 2, 5)]
 
 
 class Ring:
@@ -54,6 +62,30 @@ class Latencies:
     def summary(self) -> dict[str, dict[str, int]]:
         """The summary of every ring."""
         return {kind: ring.summary() for kind, ring in self._rings.items()}
+
+
+class LeaseReadProbe:
+    """A histogram of lease reads that are made only to be timed: timing a real one would cost more than the read."""
+
+    def __init__(self, try_lease_read: Callable[[], int | None]) -> None:
+        self._try_lease_read = try_lease_read
+        self._lock = threading.Lock()
+        self._counts = [0] * (len(PROBE_BOUNDS_NS) + 1)
+        self._sum_ns = 0
+
+    def sample(self) -> dict[str, Any]:
+        """Time a few more reads if this member has the lease. Returns the histogram of all reads so far."""
+        read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns(PROBES)
+        with self._lock:
+            for _ in range(PROBES):
+                begin = clock()
+                index = read()
+                duration_ns = clock() - begin - timer_ns
+                if index is None:
+                    break
+                self._counts[bisect_left(PROBE_BOUNDS_NS, duration_ns)] += 1
+                self._sum_ns += max(0, duration_ns)
+            return {"bounds_ns": list(PROBE_BOUNDS_NS), "counts": list(self._counts), "sum_ns": self._sum_ns}
 
 
 def timer_cost_ns(rounds: int = 2001) -> int:

@@ -1,6 +1,6 @@
 """`MemberReport`: everything that one member says about itself, as JSON and as metrics in Prometheus' text format.
 
-Building a report asks nobody and waits for nothing. The names in the JSON and of the metrics are part of the interface:
+Building a report asks no other member. The names in the JSON and of the metrics are part of the interface:
 they may be added to, never changed.
 """
 
@@ -10,16 +10,22 @@ import contextlib
 import dataclasses
 import os
 import time
+from itertools import accumulate
 from typing import TYPE_CHECKING, Any
 
 from tenure import __version__
 from tenure._core.clock import now_ns
+from tenure.admin.contents import count_locks
+from tenure.admin.disk import disk_usage
+from tenure.admin.latency import LeaseReadProbe
+from tenure.admin.sentences import LAPSE_REASONS
 from tenure.engine.memory_limit import limit_bytes, resident_bytes
+from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import State, healthy
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from tenure.coordinator import Coordinator
     from tenure.engine.protocol import Notice, PeerInfo
@@ -36,6 +42,19 @@ COUNTERS = {
     "reads": "quorum reads",
     "elections_won": "elections that this member won",
     "hashes_compared": "comparisons of this member's state with the leader's",
+    "lease_renewals": "times that this member extended its lease",
+}
+HISTOGRAMS = {
+    "lease_read": "a check of the lease from Python; only test reads are timed, 16 for each report",
+    "quorum_read": "each confirmed quorum read, from when the member asks until it may answer",
+    "write": "on the leader, each log entry (a batch of writes), from its proposal until it is applied",
+    "log_write": "each write to this member's log file, with its wait in the queue and its sync",
+}
+DISK = {
+    "log_bytes": "size of the log files, including the space reserved in them",
+    "snapshot_bytes": "size of the snapshot files",
+    "free_bytes": "free space on the file system of the member's directory",
+    "size_bytes": "size of that file system",
 }
 FENCES = {
     "hits": "reads that the lease covered",
@@ -82,14 +101,16 @@ class MemberReport:
             facts: what never changes (addresses, directory), merged into every report.
             extras: what does change and the engine does not know, merged as well.
         """
-        self._coordinator = coordinator
+        self.coordinator = coordinator
         self._facts = dict(facts)
         self._extras = extras
         self._started = time.monotonic()
+        self._started_ns = now_ns()
+        self._probe = LeaseReadProbe(coordinator.try_lease_read)
 
     def status(self) -> dict[str, Any]:
         """The whole report; of a member that is closed, what can still be said."""
-        engine = self._coordinator.engine
+        engine = self.coordinator.engine
         report: dict[str, Any] = {
             "version": __version__,
             "pid": os.getpid(),
@@ -97,11 +118,13 @@ class MemberReport:
             "member_id": engine.member_id,
             "state": str(engine.state),
             "lease_clock_ns": now_ns(),
+            "started_ns": self._started_ns,
+            "cluster": getattr(engine, "cluster", ""),
             **self._facts,
         }
         try:
             status = engine.status()
-            lease_remaining_ns = self._coordinator.lease_remaining_ns
+            lease_remaining_ns = self.coordinator.lease_remaining_ns
         except TenureError:  # it was closed, perhaps since the last line
             return report | {"state": str(engine.state)}
         report |= {
@@ -122,12 +145,25 @@ class MemberReport:
         }
         with contextlib.suppress(TenureError):  # it was closed while it was asked
             report["peers"] = self.peers()
+        if isinstance(engine, NativeEngine):
+            report |= self._measurements(engine)
         report |= self._extras()
         return report
 
+    def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
+        found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
+        with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
+            found["disk"] = disk_usage(engine.directory)
+        with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
+            history = engine.history()
+            found["lapses"] = [lapse_json(one, now_ns()) for one in history["lapses"]]
+            found["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
+            found["locks_held"] = count_locks(self.coordinator)
+        return found
+
     def peers(self) -> list[dict[str, Any]]:
         """How this member gets on with each of the others; nothing where the engine does not tell."""
-        ask: Callable[[], Sequence[PeerInfo]] = getattr(self._coordinator.engine, "peers", tuple)
+        ask: Callable[[], Sequence[PeerInfo]] = getattr(self.coordinator.engine, "peers", tuple)
         return [dataclasses.asdict(one) | {"for_s": round(one.for_s, 3)} for one in ask()]
 
     def unreachable(self) -> dict[str, str]:
@@ -139,12 +175,12 @@ class MemberReport:
 
     def healthy(self) -> bool:
         """Whether this member takes part and knows a leader."""
-        return healthy(self._coordinator.engine)
+        return healthy(self.coordinator.engine)
 
     def notices(self) -> list[dict[str, Any]]:
         """What stands in this member's way; nothing of one that is closed."""
         try:
-            return notices_json(self._coordinator.engine.status().notices)
+            return notices_json(self.coordinator.engine.status().notices)
         except TenureError:
             return []
 
@@ -154,6 +190,19 @@ def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:
     return [{"code": one.code, "members": list(one.members), "message": one.message} for one in notices]
 
 
+def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
+    """A lapse of the lease for a report. It has ages, since other machines cannot compare this one's clock readings."""
+    return {
+        "ago_s": (clock_ns - lapse["began_ns"]) / 1e9,
+        "duration_s": ((lapse["ended_ns"] or clock_ns) - lapse["began_ns"]) / 1e9,
+        "term": lapse["term"],
+        "cause": lapse["cause"],
+        "reason": LAPSE_REASONS[lapse["cause"]],
+        "quorum_reads": lapse["quorum_reads"],
+        "next_leader": lapse["next_leader"] or None,
+    }
+
+
 def metrics_text(report: Mapping[str, Any]) -> str:
     """A report as metrics, one member to a page, in Prometheus' text format."""
     lines: list[str] = []
@@ -161,7 +210,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     def add(name: str, kind: str, meaning: str, *samples: tuple[str, float]) -> None:
         lines.append(f"# HELP tenure_{name} {meaning}")
         lines.append(f"# TYPE tenure_{name} {kind}")
-        lines.extend(f"tenure_{name}{labels} {value:.9g}" for labels, value in samples)
+        lines.extend(f"tenure_{name}{labels} {value:.15g}" for labels, value in samples)
 
     state = report["state"]
     add("up", "gauge", "1 while the member runs", ("", float(state not in ("failed", "closed"))))
@@ -177,6 +226,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
         ("applied_index", "the last log index applied to the state machine"),
         ("last_index", "the last index of the log"),
         ("keys", "keys in the store"),
+        ("locks_held", "locks and elected roles that are held"),
     ):
         if name in report:
             add(name, "gauge", meaning, ("", report[name]))
@@ -188,6 +238,13 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     for name, value in report.get("memory", {}).items():
         meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
         add(f"memory_{name}", "gauge", meaning, ("", value))
+    for name, value in report.get("disk", {}).items():
+        add(f"disk_{name}", "gauge", DISK[name], ("", value))
+    expiries = [(f'{{file="{escaped(file)}"}}', at) for file, at in report.get("certificates", {}).items()]
+    if expiries:
+        add("certificate_expiry_timestamp_seconds", "gauge", "when the certificate expires, in Unix time", *expiries)
+    for name, histogram in report.get("histograms", {}).items():
+        add(f"{name}_duration_seconds", "histogram", HISTOGRAMS[name], *histogram_samples(histogram))
     if "lease_remaining_ns" in report:
         remaining = report["lease_remaining_ns"] / 1e9
         add(
@@ -243,6 +300,20 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     if quantiles:
         add("latency_seconds", "gauge", "latency of the last calls of the load by --exercise", *quantiles)
     return "\n".join(lines) + "\n"
+
+
+def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[tuple[str, float]]:
+    """A histogram as Prometheus wants it: cumulative buckets, the sum and the count."""
+    bounds = [*(f"{bound / 1e9:g}" for bound in histogram["bounds_ns"]), "+Inf"]
+    for bound, count in zip(bounds, accumulate(histogram["counts"]), strict=True):
+        yield f'_bucket{{le="{bound}"}}', count
+    yield "_sum", histogram["sum_ns"] / 1e9
+    yield "_count", sum(histogram["counts"])
+
+
+def escaped(text: str) -> str:
+    """Text as the value of a label."""
+    return text.encode(errors="replace").decode().replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
 
 
 def is_lapse(counter: str) -> bool:

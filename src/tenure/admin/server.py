@@ -8,7 +8,7 @@ connections delay no request.
 What changes something must not be driven by a web page that the operator happens to look at. Whatever a browser sends
 for a page carries an Origin, or says by Sec-Fetch-Site that it does: requests to /v1/ with either are refused, and so
 are those whose body is not declared as JSON, which a page cannot do without asking first. With a token, /v1/ wants it
-in every request.
+in every request. The admin page, at /, has routes and rules of its own: see `page.py`.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ import logging
 import os
 import socket
 import threading
+import weakref
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
-from tenure.admin import wire
+from tenure.admin import page, wire
 from tenure.admin.report import metrics_text
 from tenure.config import check_listen_address
 from tenure.errors import AddressUnavailable, InvalidArgument, NotLeader, TenureError, TooLarge, Unauthorized
@@ -49,6 +50,18 @@ TLS_FIRST_BYTE = b"\x16"
 PLAIN_ANSWER = (
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
 )
+
+listeners: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+
+def close_inherited_listeners() -> None:
+    """A forked child serves nothing, and must not keep a port from the process that opens the member next."""
+    for listener in listeners:
+        listener.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=close_inherited_listeners)
 
 
 def check_token(token: str) -> str:
@@ -86,7 +99,7 @@ class AdminServer:
             host: the address to listen on.
             port: the port to listen on.
             control: what /v1/ carries out; without it there is no /v1/.
-            token: what requests to /v1/ must carry as a bearer token; None: nothing.
+            token: the bearer token for /v1/, and for keys and locks on the page; None: there is none.
             certificate: what clients know this member by; with it they speak HTTPS, without it HTTP.
             insecure: listen on an address other than loopback although certificate or token are missing.
 
@@ -108,6 +121,8 @@ class AdminServer:
             raise AddressUnavailable(
                 f"cannot listen on {address}: {error}", address=address, errno=error.errno
             ) from error
+        listeners.add(self._server.socket)
+        self._pid = os.getpid()
         self.host = host
         self.port: int = self._server.server_address[1]
         self._thread = threading.Thread(
@@ -117,6 +132,8 @@ class AdminServer:
 
     def close(self) -> None:
         """Stop listening. Requests under way end by themselves, within their time limit."""
+        if os.getpid() != self._pid:
+            return
         self._server.closing = True
         self._server.shutdown()
         self._server.server_close()
@@ -149,6 +166,7 @@ class BoundedServer(ThreadingHTTPServer):
         self.control = control
         self.token = token
         self.certificate = certificate
+        self.page = page.Page(report, control, host=host, has_token=token is not None, https=certificate is not None)
         self.closing = False
         self._watchdogs: dict[Any, threading.Timer] = {}
         self._silent: dict[Any, None] = {}  # have not sent a request yet, the oldest first
@@ -281,10 +299,14 @@ class AdminHandler(BaseHTTPRequestHandler):
                 if unreachable := report.unreachable():
                     answer["unreachable"] = unreachable
                 self._answer(200 if healthy else 503, "application/json", json.dumps(answer) + "\n")
+            case "/page/group":
+                self._answer_json(200, self.server.page.group())
+            case path if path in self.server.page.files:
+                self._answer(200, *self.server.page.files[path], page.HEADERS)
             case path if path.startswith("/v1/"):
                 self._carry_out("GET", path)
             case _:
-                self._answer(404, "text/plain; charset=utf-8", "try /status, /metrics, /health or /v1/members\n")
+                self._answer(404, "text/plain; charset=utf-8", "try /, /status, /metrics, /health or /v1/members\n")
 
     def do_HEAD(self) -> None:
         """What GET would answer, without its body: many probes ask so."""
@@ -297,6 +319,9 @@ class AdminHandler(BaseHTTPRequestHandler):
     def _carry_out(self, method: str, path: str) -> None:
         try:
             body = self._body() if method == "POST" else b""
+            if path.startswith("/page/"):
+                self._answer_page(path, body)
+                return
             self._check_origin()
             self._check_token()
             answer = self._operation(method, path, body)
@@ -335,6 +360,14 @@ class AdminHandler(BaseHTTPRequestHandler):
             f"{method} is not for {path}" if known else f"there is no {path}",
             http_code="method_not_allowed" if known else "not_found",
         )
+
+    def _answer_page(self, path: str, body: bytes) -> None:
+        self.server.page.check_source(self.headers)
+        self._check_token()
+        self._check_media_type()
+        answer = self.server.page.answer(path, wire.parse_body(body), self.client_address[0])
+        with contextlib.suppress(OSError):  # the browser has left the page
+            self._answer_json(200, answer)
 
     def _body(self) -> bytes:
         """The body, which is read before anything is refused: a client that still sends would miss the answer."""

@@ -54,6 +54,7 @@ STATUSES = {
     "not_found": 404,
     "unknown_member": 404,
     "method_not_allowed": 405,
+    "conflict": 409,
     "already_member": 409,
     "not_a_learner": 409,
     "other_group": 409,

@@ -20,7 +20,7 @@ from tenure.cli.admin_options import ca_option, console_for_tables, trust
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
     from pathlib import Path
 
     from rich.table import Table
@@ -51,6 +51,7 @@ WIDE = 120
 def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path | None, wait: float | None) -> None:
     """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
     from tenure.admin.client import split_address
+    from tenure.admin.sentences import notice_lines, unreachable_lines
 
     for address in addresses:
         try:
@@ -71,15 +72,6 @@ def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path |
         for line in (*notice_lines(reports.values()), *unreachable_lines(reports.values())):
             console.print(line, markup=False, soft_wrap=True)
     sys.exit(0 if done else 1)
-
-
-def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """What stands in the members' way, each sentence once, with those that say it."""
-    found: dict[str, list[int]] = {}
-    for report in reports:
-        for one in report.get("notices", ()):
-            found.setdefault(one["message"], []).append(report["member_id"])
-    return [f"{', '.join(map(str, by))}: {message}" for message, by in found.items()]
 
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
@@ -135,28 +127,6 @@ def ask(address: str, timeout: float, tls: ssl.SSLContext | None) -> dict[str, A
         return ask_status(address, timeout=timeout, tls=tls)
     except (TenureError, OSError) as error:
         return {"error": str(error)}
-
-
-TROUBLES = {
-    "name_unknown": "nobody has that name",
-    "name_servers_silent": "the servers of names do not answer",
-    "refused": "nobody listens there",
-    "timed_out": "nothing answers there",
-    "unreachable": "no way leads there",
-    "turned_away": "the handshake was refused",
-    "broken": "the connection broke",
-}
-
-
-def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """Whom members look for in vain: a line for each pair."""
-    return [
-        f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
-        f"since {peer['for_s']:.0f} s: {TROUBLES.get(peer['trouble'], peer['trouble'])}"
-        for report in reports
-        for peer in report.get("peers", ())
-        if peer["trouble"]
-    ]
 
 
 def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = True) -> Table:

@@ -60,7 +60,7 @@ class Claim:
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN
         self._pause_s = self._certain_s / RENEWALS
-        self._holder = 0
+        self.holder = 0
         self._process: Process | None = None  # that has asked for it
         self._granted = False
         self._renewed = 0.0
@@ -84,7 +84,7 @@ class Claim:
 
     def ask(self, kind: int, patience_ms: int = 0) -> bytes:
         """A request for it."""
-        return locks.encode(kind, self._name, self._holder, self._ttl_ms, patience_ms)
+        return locks.encode(kind, self._name, self.holder, self._ttl_ms, patience_ms)
 
     def take(self, timeout: float | None) -> Steps:
         """Get it, within `timeout` seconds.
@@ -92,7 +92,7 @@ class Claim:
         Raises:
             Timeout: somebody else has it.
         """
-        self._holder = secrets.randbits(64)
+        self.holder = secrets.randbits(64)
         self._process = this_process()
         deadline = deadline_of(timeout)
         while True:
@@ -222,6 +222,11 @@ class Lock:
         """Higher than that of everybody who has held the lock before."""
         return self._claim.token
 
+    @property
+    def holder(self) -> str:
+        """The random id under which the admin page lists this holder."""
+        return f"{self._claim.holder:016x}"
+
     def __enter__(self) -> Self:
         self._backend.check()
         deadline = deadline_of(self._timeout)
@@ -310,6 +315,11 @@ class AsyncLock:
     def token(self) -> int:
         """Higher than that of everybody who has held the lock before."""
         return self._claim.token
+
+    @property
+    def holder(self) -> str:
+        """The random id under which the admin page lists this holder."""
+        return f"{self._claim.holder:016x}"
 
     async def __aenter__(self) -> Self:
         self._backend.check()

@@ -330,6 +330,11 @@ class NativeEngine(GroupEngine, EarlierCalls):
         """Where this member keeps its data, as a whole path."""
         return self._directory
 
+    @property
+    def certificate_expiries(self) -> Mapping[str, float]:
+        """When the certificates of this member expire, by file, in seconds of Unix time."""
+        return MappingProxyType(self._credentials.expiries)
+
     def name_commands(self) -> None:
         """Have notices name commands of `tenure` as remedies, not calls: there is an endpoint for them."""
         self._membership_status.remedies = COMMANDS

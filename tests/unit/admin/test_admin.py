@@ -18,7 +18,7 @@ from tenure.admin import server as server_module
 from tenure.admin.client import split_address
 from tenure.admin.latency import KEPT, Ring
 from tenure.admin.report import MemberReport, metrics_text
-from tenure.cli.status import unreachable_lines
+from tenure.admin.sentences import unreachable_lines
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine
 from tenure.errors import AddressUnavailable, ProtocolError, Timeout
@@ -112,12 +112,12 @@ def test_health_names_who_cannot_be_reached():
 
 def test_status_lines_name_who_cannot_be_reached():
     assert unreachable_lines([REPORT, {"error": "no answer"}]) == [
-        "member 2 cannot reach member 3 at three.example:7101 since 4 s: nobody has that name"
+        "member 2 cannot reach member 3 at three.example:7101 (for 4 s): the host name is unknown"
     ]
 
 
 def test_other_paths_and_methods_are_refused(server):
-    assert fetch(server, "/")[0] == 404
+    assert fetch(server, "/nowhere")[0] == 404
     assert fetch(server, "/status", "POST")[0] == 405
     assert fetch(server, "/status", "PUT")[0] == 501
 

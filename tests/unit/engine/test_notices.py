@@ -6,9 +6,9 @@ import time
 from pathlib import Path
 
 import pytest
-from tenure._version import __version__
 
 from tenure._store.machine import KeyValueMachine
+from tenure._version import __version__
 from tenure.engine import builds
 from tenure.engine.membership_status import Handshake, Other, Report, Situation, notices_of
 from tenure.engine.wall_clock import clock_notices

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from tenure._dev.proof.raft.node import RawNode as ProofNode
 
 from tenure import errors
 from tenure._core.lease import Lease
+from tenure._dev.proof.raft.node import RawNode as ProofNode
 from tenure._dev.raft.changes import Change, encode_change
 from tenure._dev.raft.node import Configuration, Entry, HardState, Message, RawNode, Snapshot
 

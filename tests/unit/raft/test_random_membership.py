@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+
 from tenure._dev.proof.raft.node import RawNode as ProofNode
 
 from .random_cluster import Violation, World

@@ -1,0 +1,29 @@
+"""How much room a member's files take, and how much is left on their file system."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from pathlib import Path
+
+__all__: list[str] = []
+
+
+def disk_usage(directory: str) -> dict[str, int]:
+    """Sizes in bytes. Raises `OSError` if the directory cannot be read."""
+    usage = shutil.disk_usage(directory)
+    return {
+        "log_bytes": size_of(directory, "wal-*"),
+        "snapshot_bytes": size_of(directory, "snap*"),
+        "free_bytes": usage.free,
+        "size_bytes": usage.total,
+    }
+
+
+def size_of(directory: str, pattern: str) -> int:
+    """The total size of the files that match."""
+    total = 0
+    for file in Path(directory).glob(pattern):
+        with contextlib.suppress(FileNotFoundError):  # the member has just deleted it
+            total += file.stat().st_size
+    return total

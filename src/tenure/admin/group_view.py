@@ -1,0 +1,125 @@
+"""`GroupView`: the reports of all members, gathered by one of them for its page.
+
+Other members are asked for /status only while somebody looks. Each has at most one request under way, whose answer all
+viewers share, and a member that hangs delays the page by a fraction of a second at most.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+import threading
+import time
+from typing import TYPE_CHECKING, Any
+
+from tenure.admin.client import ask_status
+from tenure.admin.sentences import notice_lines, unreachable_lines
+from tenure.admin.tls import client_tls
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.admin.control import MemberControl
+    from tenure.admin.report import MemberReport
+
+__all__: list[str] = []
+
+REUSE_S = 0.5  # an answer serves all viewers for this long
+WAIT_S = 0.3
+TIMEOUT_S = 2.0
+STALE_S = 5.0
+NO_ADDRESS = "Its admin address is not known here. Its own page has its numbers."
+
+
+class RemoteReport:
+    """The latest answer of another member's admin endpoint."""
+
+    def __init__(self, address: str, tls: Callable[[], ssl.SSLContext | None]) -> None:
+        self._address = address
+        self._tls = tls
+        self._asked = self._answered = -STALE_S
+        self._answer: dict[str, Any] | str = ""
+        self._idle = threading.Event()
+        self._idle.set()
+
+    def refresh(self) -> None:
+        """Ask again in the background, unless that was just done. One thread at a time."""
+        if self._idle.is_set() and time.monotonic() - self._asked >= REUSE_S:
+            idle = threading.Event()
+            threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
+            self._asked, self._idle = time.monotonic(), idle
+
+    def _ask(self, idle: threading.Event) -> None:
+        try:
+            self._answer = ask_status(self._address, timeout=TIMEOUT_S, tls=self._tls())
+        except (TenureError, OSError, ValueError) as error:
+            self._answer = f"no report from {self._address}: {getattr(error, 'strerror', None) or error}"
+        finally:
+            self._answered = time.monotonic()
+            idle.set()
+
+    def latest(self) -> dict[str, Any] | str:
+        """The report, or why there is none."""
+        self._idle.wait(max(0.0, self._asked + WAIT_S - time.monotonic()))
+        return self._answer if time.monotonic() - self._answered < STALE_S else f"no report from {self._address} yet"
+
+
+class GroupView:
+    """What one member can learn about its group. Any thread may call it."""
+
+    def __init__(self, report: MemberReport, control: MemberControl | None, *, https: bool) -> None:
+        self._report = report
+        self._control = control
+        self._https = https
+        self._system_tls: ssl.SSLContext | None = None
+        self._lock = threading.Lock()
+        self._remotes: dict[str, RemoteReport] = {}
+
+    def current(self) -> dict[str, Any]:
+        """Each member with its `report` or the reason why that is `missing`, and the group's problems as sentences."""
+        own = self._report.status()
+        own_id = own["member_id"]
+        members: dict[int, dict[str, Any]] = {own_id: {"id": own_id}}
+        if self._control is not None:
+            with contextlib.suppress(TenureError):  # a member that has stopped still reports on itself
+                members |= {one["id"]: one for one in self._control.members()["members"]}
+        members[own_id]["report"] = own
+        others = [one for id, one in members.items() if id != own_id]
+        remotes = self._refresh({one["admin"] for one in others if one["admin"]})
+        silent = []
+        for one in others:
+            answer = remotes[one["admin"]].latest() if one["admin"] else None
+            if answer is None:
+                one["missing"] = NO_ADDRESS
+            elif isinstance(answer, str):
+                one["missing"] = "Its admin endpoint does not answer."
+                silent.append(f"member {one['id']}: {answer}")
+            elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (one["id"], own["cluster"]):
+                one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
+            else:
+                one["report"] = answer
+        reports = [one["report"] for one in members.values() if "report" in one]
+        stopped = [f"member {one['member_id']} has stopped: {one['failure']}" for one in reports if one.get("failure")]
+        notices = [f"reported by member {line}" for line in notice_lines(reports)]
+        return {
+            "member_id": own_id,
+            "members": [members[id] for id in sorted(members)],
+            "problems": [*stopped, *notices, *unreachable_lines(reports), *silent],
+        }
+
+    def _refresh(self, addresses: set[str]) -> dict[str, RemoteReport]:
+        with self._lock:
+            self._remotes = {one: self._remotes.get(one) or RemoteReport(one, self._tls) for one in addresses}
+            for remote in self._remotes.values():
+                remote.refresh()
+            return self._remotes
+
+    def _tls(self) -> ssl.SSLContext | None:
+        if not self._https:
+            return None
+        config = getattr(self._report.coordinator.engine, "config", None)
+        if config is not None and config.authority_file is not None:
+            return client_tls(config.authority_file)  # read each time, since the file may be replaced
+        self._system_tls = self._system_tls or ssl.create_default_context()
+        return self._system_tls

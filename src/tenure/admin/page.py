@@ -1,0 +1,107 @@
+"""`Page`: the files of the admin page, the requests that it makes, and who may see stored data through them.
+
+The state of the group is as public as /status. Keys and locks need the admin token. Without a token they are shown only
+to this machine, and never to a web site that is open in its browser; see docs/design/0015-admin-page.md.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from importlib import resources
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+from tenure.admin import contents
+from tenure.admin.group_view import GroupView
+from tenure.admin.wire import HttpRefusal
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from email.message import Message
+
+    from tenure.admin.control import MemberControl
+    from tenure.admin.report import MemberReport
+
+__all__: list[str] = []
+
+MEDIA_TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
+# Trusted types make the browser refuse any assignment of a string as markup.
+HEADERS = {
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
+        "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+    ),
+}
+PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
+ROUTES = {"/page/keys": contents.list_keys, "/page/locks": contents.list_locks}
+FLAG_ROUTE = "/page/flag"
+
+
+class Page:
+    """The page of one admin endpoint. Any thread may call it.
+
+    Attributes:
+        files: media type and text by path. They are read once, so an upgrade of the package does not change them under
+            a running member.
+    """
+
+    def __init__(
+        self, report: MemberReport, control: MemberControl | None, *, host: str, has_token: bool, https: bool
+    ) -> None:
+        self._report = report
+        self._group = GroupView(report, control, https=https)
+        self._on_loopback = is_loopback(host)
+        self._has_token = has_token
+        self.files = {
+            f"/page/{file.name}": (f"{media_type}; charset=utf-8", file.read_text("utf-8"))
+            for file in (resources.files("tenure.admin") / "static").iterdir()
+            if (media_type := MEDIA_TYPES.get(file.name.rpartition(".")[2]))
+        }
+        self.files["/"] = self.files.pop("/page/index.html")
+
+    def group(self) -> dict[str, Any]:
+        """The state of the group."""
+        return self._group.current() | {"needs_token": self._has_token}
+
+    def check_source(self, headers: Message) -> None:
+        """Refuse a request for stored data that comes from the wrong place. The server checks the token itself."""
+        if headers.get("Sec-Fetch-Site", "same-origin") != "same-origin":
+            raise HttpRefusal("Requests from other web sites are refused.", http_code="forbidden")
+        if not self._has_token and not (self._on_loopback and is_local_request(headers)):
+            raise HttpRefusal(
+                "This member has no admin token, so it shows keys and locks only if it listens on a loopback address "
+                "and you open it as localhost or by that address. Give it a token to see them from elsewhere.",
+                http_code="forbidden",
+            )
+
+    def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+        """Answer a request for stored data, which has passed all checks."""
+        if path in ROUTES:
+            return ROUTES[path](self._report.coordinator, request)
+        if path != FLAG_ROUTE:
+            raise HttpRefusal(f"there is no {path}", http_code="not_found")
+        if not self._has_token:
+            raise HttpRefusal("Switching a flag needs an admin token, and this member has none.", http_code="forbidden")
+        return contents.switch_flag(self._report.coordinator, request, client)
+
+
+def is_local_request(headers: Message) -> bool:
+    """Whether the request was addressed to loopback itself, by our own page or by a program that is no browser.
+
+    Any name but localhost may belong to a stranger who has pointed it at 127.0.0.1 (DNS rebinding).
+    """
+    host = headers.get("Host", "")
+    try:
+        name = urlsplit(f"//{host}").hostname or ""
+    except ValueError:
+        return False
+    own_origin = headers.get("Origin") in (None, f"http://{host}", f"https://{host}")
+    return is_loopback(name) and own_origin and not any(header in headers for header in PROXY_HEADERS)
+
+
+def is_loopback(host: str) -> bool:
+    """Whether `host` means this machine whatever name servers say."""
+    try:
+        return host == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False

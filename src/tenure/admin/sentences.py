@@ -1,0 +1,53 @@
+"""The sentences in which `tenure status` and the admin page explain the members' reports."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+__all__: list[str] = []
+
+TROUBLES = {
+    "name_unknown": "the host name is unknown",
+    "name_servers_silent": "the name servers do not answer",
+    "refused": "nothing listens there",
+    "timed_out": "nothing answers there",
+    "unreachable": "there is no route to it",
+    "turned_away": "the handshake was refused",
+    "broken": "the connection broke",
+}
+# By the causes of _host/history.pyx.
+LAPSE_REASONS = {
+    "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
+    "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",
+    "clock": "Another member's clock ran at a different speed, so its answers did not count. Check the clocks.",
+    "failed": "The member stopped. Its log says why.",
+    "state_machine": "The state machine raised an exception and had to be restored.",
+    "disk": "The member's disk stalled, so it gave up leadership.",
+    "transfer": "The member handed leadership over.",
+    "newer_term": "The member learnt of a newer election.",
+    "stepped_down": "The member gave up leadership.",
+    "membership": "The voters of the group changed.",
+}
+
+
+def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """Each notice once, after the ids of the members that report it."""
+    found: dict[str, list[int]] = {}
+    for report in reports:
+        for one in report.get("notices", ()):
+            found.setdefault(one["message"], []).append(report["member_id"])
+    return [f"{', '.join(map(str, by))}: {message}" for message, by in found.items()]
+
+
+def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """A line for each peer that a member cannot reach."""
+    return [
+        f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
+        f"(for {peer['for_s']:.0f} s): {TROUBLES.get(peer['trouble'], peer['trouble'])}"
+        for report in reports
+        for peer in report.get("peers", ())
+        if peer["trouble"]
+    ]

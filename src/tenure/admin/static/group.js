@@ -1,0 +1,138 @@
+// The summary, the members and the lease. The report of a member of an older release lacks some fields.
+
+import { bars, bytes, counted, duration, element, meter, number, show } from "./elements.js";
+
+const LEASE_SAMPLES = 60;
+const LAPSES_SHOWN = 5;
+const CERTIFICATE_WARNING_S = 30 * 86400;
+const ROLES = {
+  leader: ["good", "leader"],
+  follower: ["", "follower"],
+  "pre-candidate": ["warn", "looking for a leader"],
+  candidate: ["warn", "standing for election"],
+};
+const leaseSamples = [];
+
+export function showGroup(group) {
+  const own = group.members.find((member) => member.id === group.member_id).report;
+  const reports = group.members.flatMap((member) => member.report ?? []);
+  const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader");
+  const committed = Math.max(...reports.map((report) => report.commit_index ?? 0));
+  document.title = `${own.cluster} · tenure`;
+  show("cluster", own.cluster);
+  show("source", `Served by member ${own.member_id}, and updated every second.`);
+  summarize(own, group);
+  show("members", group.members.map((member) => memberCard(member, own, committed)));
+  showLease(own, leader);
+  showLapses(reports);
+}
+
+export function showSummary(tone, headline, detail, problems = []) {
+  const list = problems.length && element("ul", problems.map((problem) => element("li", problem)));
+  show("summary", element(`div.card.${tone}`, element("h2", headline), element("p", detail), list));
+}
+
+function summarize(own, { members, problems }) {
+  const voters = members.filter((member) => member.voter).length;
+  const needs = voters > 1 ? ` The group needs ${Math.floor(voters / 2) + 1} of its ${voters} voting members.` : "";
+  const leads = `Member ${own.leader} is the leader.${needs}`;
+  if (!(own.state in ROLES)) {
+    showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
+  } else if (!own.leader) {
+    showSummary("bad", `Member ${own.member_id} knows no leader`, "Its reads and writes wait until there is one.", problems);
+  } else if (problems.length) {
+    showSummary("warn", "The group has a leader, but needs attention", leads, problems);
+  } else {
+    showSummary("good", "The group is working", leads);
+  }
+}
+
+function memberCard(member, own, committed) {
+  const [tone, role] = roleOf(member, own);
+  const name = element("h2", `Member ${member.id}`, member.id === own.member_id && element("span.note", " (this one)"));
+  const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report, committed) : [])];
+  return element(
+    "article.card",
+    element("div.spread", name, element(`span.badge.${tone}`, role)),
+    element("dl", facts.flatMap(([term, value, tone = ""]) => [element("dt", term), element(`dd.${tone}`, value)])),
+    member.missing && element("p.note", member.missing),
+  );
+}
+
+function roleOf({ id, report, learner }, own) {
+  if (!report) {
+    if (!own.peers?.find((peer) => peer.id === id)?.connected) return ["bad", "not connected"];
+    return id === own.leader ? ROLES.leader : ["", "connected"];
+  }
+  if (learner && report.state === "follower") return ["", "learner, no vote"];
+  return ROLES[report.state] ?? ["bad", report.state];
+}
+
+function* factsOf(report, committed) {
+  const { memory, disk } = report;
+  const usage = (text, share) => [[text, meter(share)], share > 0.9 ? "warn" : ""];
+  yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
+  if (!memory) return;
+  yield ["Applied", `${number(report.applied_index)} of the group’s ${number(Math.max(committed, report.applied_index))} log entries`];
+  if (disk) yield ["Log", `${bytes(disk.log_bytes)} reserved, ${disk.snapshot_bytes ? `${bytes(disk.snapshot_bytes)} in snapshots` : "no snapshot yet"}`];
+  yield ["Memory", ...usage(`process uses ${bytes(memory.resident_bytes)} of ${bytes(memory.limit_bytes)}`, memory.resident_bytes / memory.limit_bytes)];
+  if (disk) {
+    const full = 1 - disk.free_bytes / disk.size_bytes;
+    yield ["Disk", ...usage(`${Math.round(100 * full)}% full, ${bytes(disk.free_bytes)} free`, full)];
+  }
+  for (const [file, expiry] of Object.entries(report.certificates ?? {})) {
+    const left = expiry - Date.now() / 1000;
+    const when = left > 0 ? `expires in ${duration(left)}` : "has expired";
+    yield ["Certificate", `${file.split("/").at(-1)} ${when}`, left < CERTIFICATE_WARNING_S ? "bad" : ""];
+  }
+}
+
+function showLease(own, leader) {
+  if (own.lease_duration_ns === 0) return show("lease-now", "Leases are switched off in the settings: every read asks a quorum.");
+  if (own.leader && !leader) return show("lease-now", `The lease is on the page of member ${own.leader}, whose report is missing here.`);
+  const now = Date.now();
+  const left = leader?.lease_remaining_ns ?? 0;
+  const renewals = renewalRate(leaseSamples.at(-1)?.leader, leader);
+  leaseSamples.push({ at: now, leader, share: left && left / leader.lease_duration_ns });
+  while (leaseSamples.length > LEASE_SAMPLES || now - leaseSamples[0].at > 2000 * LEASE_SAMPLES) leaseSamples.shift();
+  const figure = left
+    ? [element("strong.figure", duration(left / 1e9)), ` left on member ${leader.member_id}${renewals}`]
+    : element("strong.figure", "No lease");
+  show(
+    "lease-now",
+    element(`p.${left ? "good" : "warn"}`, figure),
+    element("div.good", bars([...Array(LEASE_SAMPLES - leaseSamples.length).fill(0), ...leaseSamples.map(({ share }) => share)])),
+    element("div.spread.note", element("span", "Time left, a bar a second while this page is open"), element("span", "now")),
+  );
+}
+
+function renewalRate(before, now) {
+  if (!before || before.term !== now?.term) return "";
+  const rate = Math.round((now.counters.lease_renewals - before.counters.lease_renewals) / (now.uptime_s - before.uptime_s));
+  return rate > 0 ? `, renewed ${counted(rate, "time")} a second` : "";
+}
+
+function showLapses(reports) {
+  const lapses = reports.flatMap((report) => (report.lapses ?? []).map((lapse) => ({ ...lapse, member: report.member_id })));
+  lapses.sort((a, b) => a.ago_s - b.ago_s);
+  show(
+    "lapses",
+    lapses.length
+      ? element("ol", lapses.slice(0, LAPSES_SHOWN).map(lapseStory))
+      : element("p.note", "None on the members that report here, since they started."),
+  );
+}
+
+function lapseStory(lapse) {
+  const lasted = duration(lapse.duration_s);
+  let outcome = `No new lease or leader for ${lasted} so far.`;
+  if (lapse.next_leader === lapse.member) outcome = `It had the lease back after ${lasted}.`;
+  else if (lapse.next_leader) outcome = `${lasted} later it knew member ${lapse.next_leader} as the new leader.`;
+  const time = new Date(Date.now() - 1000 * lapse.ago_s).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  return element(
+    lapse.next_leader ? "li" : "li.bad",
+    element("p", element("strong", `${duration(Math.ceil(lapse.ago_s))} ago, member ${lapse.member}`), element("span.note", ` · ${time}`)),
+    element("p", lapse.reason),
+    element("p.note", `${outcome} Meanwhile ${counted(lapse.quorum_reads, "read")} asked a quorum instead.`),
+  );
+}

@@ -1,0 +1,48 @@
+"""Real members with admin endpoints."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+
+import tenure.admin
+from tenure.coordinator.store import free_addresses
+from tenure.testing import Cluster
+
+from .endpoints import TOKEN
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(redis=True) as running:
+        yield running
+
+
+@pytest.fixture
+def endpoints(cluster):
+    """The admin endpoint of each member by id. They know each other and need TOKEN."""
+    admins = free_addresses(cluster.stores)
+    with contextlib.ExitStack() as stack:
+        yield {
+            id: stack.enter_context(tenure.admin.serve(store, admins[id], token=TOKEN, admins=admins))
+            for id, store in cluster.stores.items()
+        }
+
+
+@pytest.fixture(scope="module")
+def store():
+    with Cluster(1, redis=True) as running:
+        yield running.leader
+
+
+@pytest.fixture(scope="module")
+def without_token(store):
+    with tenure.admin.serve(store) as endpoint:
+        yield endpoint
+
+
+@pytest.fixture(scope="module")
+def with_token(store):
+    with tenure.admin.serve(store, token=TOKEN) as endpoint:
+        yield endpoint

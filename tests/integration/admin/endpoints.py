@@ -1,0 +1,19 @@
+"""Requests to an admin endpoint, with any headers."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+
+TOKEN = "a-token-for-the-tests"
+BEARER = {"Authorization": f"Bearer {TOKEN}"}
+
+
+def ask(endpoint, path, request=None, headers=None):
+    """The status and the JSON of the answer to a POST, or to a GET if there is no request."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoint.port, timeout=30)) as connection:
+        method, body = ("GET", None) if request is None else ("POST", json.dumps(request))
+        connection.request(method, path, body, {"Content-Type": "application/json", **(headers or {})})
+        response = connection.getresponse()
+        return response.status, json.loads(response.read())

@@ -1,0 +1,136 @@
+"""The admin page in the system's Chromium. With TENURE_PICTURES=docs/images, the manual's pictures are taken anew."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+
+import pytest
+from tests.integration.cli.processes import plain
+
+from .endpoints import TOKEN
+
+playwright = pytest.importorskip("playwright.sync_api")
+expect = playwright.expect
+CHROMIUM = shutil.which("chromium")
+MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
+
+pytestmark = [
+    pytest.mark.skipif(CHROMIUM is None, reason="needs chromium"),
+    pytest.mark.timeout(180),
+    pytest.mark.uninstrumented,
+]
+
+
+@pytest.fixture(scope="module")
+def browser():
+    expect.set_options(timeout=30_000)
+    only_loopback = "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+    with playwright.sync_playwright() as driver:
+        yield driver.chromium.launch(executable_path=CHROMIUM, args=[only_loopback, "--no-proxy-server"], env=plain())
+
+
+@pytest.fixture
+def page(browser):
+    """A tab in which any error of a script, and any violation of the content security policy, fails the test."""
+    errors = []
+    with browser.new_context(viewport={"width": 1180, "height": 800}) as context:
+        tab = context.new_page()
+        tab.on("pageerror", lambda error: errors.append(error))  # noqa: PLW0108 - Playwright takes no built-in method
+        tab.on("console", lambda message: "Content Security" in message.text and errors.append(message.text))
+        yield tab
+    assert errors == []
+
+
+def picture(page, name, selector):
+    if folder := os.environ.get("TENURE_PICTURES"):
+        page.locator(selector).screenshot(path=f"{folder}/admin-{name}.png", caret="initial")
+
+
+def enter(page, text):
+    page.keyboard.insert_text(text)
+    page.keyboard.press("Enter")
+
+
+def tab_to(page, control):
+    expect(control).to_be_visible()
+    for _ in range(20):
+        page.keyboard.press("Tab")
+        if control.evaluate("node => node === document.activeElement"):
+            return
+    pytest.fail(f"the keyboard does not reach {control}")
+
+
+def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoints):
+    for _ in range(50):
+        cluster.stores[1].increment("visits")
+        cluster.stores[3].get("visits")
+    old = cluster.wait_for_leader()
+    cluster.engines[old].transfer_leadership(old % 3 + 1)
+    page.goto(f"http://127.0.0.1:{endpoints[old].port}/")
+    expect(page.locator("#summary")).to_contain_text("The group is working")
+    expect(page.locator("#members article", has_text="% full")).to_have_count(3)
+    expect(page.locator("#lease-now")).to_contain_text(re.compile(r"\d\sms left on member \d, renewed"))
+    expect(page.locator("#lapses")).to_contain_text("handed leadership over")
+    expect(page.locator("#latencies article", has_text="99% within")).to_have_count(4)
+    expect(page.locator("body")).not_to_contain_text(re.compile("undefined|NaN|null"))
+    picture(page, "group", "main")
+
+    for id in set(endpoints) - {old}:
+        cluster.stop(id, graceful=False)
+    expect(page.locator("#summary")).to_contain_text("knows no leader")
+    expect(page.locator("#summary")).to_contain_text(f"member {old} cannot reach member")
+    expect(page.locator("#lease-now")).to_contain_text("No lease")
+    endpoints[old].close()
+    expect(page.locator("#summary")).to_contain_text("This member does not answer")
+
+
+def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_token):
+    store.set_many({"shop:new-checkout": b"false", "shop:limits": b'{"cart": 50}', "other": b"1"})
+    store.set("shop:session:4f2a", b'{"user": 42}', ex=1800)
+    page.emulate_media(color_scheme="dark")
+    page.goto(f"http://127.0.0.1:{with_token.port}/")
+    tab_to(page, page.get_by_label("Admin token"))
+    enter(page, "wrong")
+    expect(page.get_by_role("alert")).to_contain_text("That is not")
+    enter(page, TOKEN)
+    expect(page.get_by_role("searchbox")).to_be_focused()
+    expect(page.locator("#key-rows")).to_contain_text("other")
+    page.keyboard.insert_text("shop:")
+    expect(page.locator("#key-rows tbody tr")).to_have_count(3)
+    switch = page.get_by_role("switch", name="shop:new-checkout")
+    tab_to(page, switch)
+    with store.lock("nightly-report", ttl=60) as lock:
+        page.keyboard.press("Space")
+        expect(switch).to_be_checked()
+        assert store["shop:new-checkout"] == b"true"
+        expect(page.locator("[data-heading='Fencing token']")).to_have_text(str(lock.token))
+        picture(page, "keys", "#data")
+
+    store["shop:new-checkout"] = b"changed elsewhere"
+    page.keyboard.press("Space")  # the page's updates have left the focus on the switch
+    expect(page.locator("#key-message")).to_contain_text("was not switched")
+    expect(page.locator("#key-rows")).to_contain_text("changed elsewhere")
+    page.get_by_role("button", name="Forget the token").press("Enter")
+    expect(page.locator("body")).not_to_contain_text("shop:")
+
+
+def test_stored_text_stays_text_and_fits_a_phone_in_light_and_dark(page, store, without_token):
+    store.set_many({MARKUP: MARKUP.encode(), "W" * 200: b"W" * 2000, "a-flag": b"true"})
+    page.set_viewport_size({"width": 360, "height": 740})
+    with store.lock(MARKUP, ttl=60):
+        page.goto(f"http://127.0.0.1:{without_token.port}/")
+        expect(page.get_by_text(MARKUP, exact=True)).to_have_count(3)
+        expect(page.locator("img, b, [role=switch]")).to_have_count(0)
+        assert page.evaluate("document.documentElement.scrollWidth") <= 360
+    for scheme, background in (("light", "rgb(244, 245, 247)"), ("dark", "rgb(16, 20, 24)")):
+        page.emulate_media(color_scheme=scheme)
+        expect(page.locator("body")).to_have_css("background-color", background)
+
+
+def test_a_foreign_name_for_loopback_shows_no_keys(page, store, without_token):
+    store["private"] = b"1"
+    page.goto(f"http://rebound.test:{without_token.port}/")
+    expect(page.get_by_role("alert")).to_contain_text("has no admin token")
+    expect(page.locator("body")).not_to_contain_text("private")

@@ -1,0 +1,169 @@
+"""What the admin page asks its member, and who gets an answer."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import sys
+from email.message import Message
+
+import pytest
+import redis
+from tests.integration.cli.processes import environment, wait_until
+
+import tenure.admin
+from tenure.admin.page import Page
+from tenure.admin.wire import HttpRefusal
+
+from .endpoints import BEARER, ask
+
+ROUTES = ("/page/keys", "/page/locks", "/page/flag")
+
+
+@pytest.mark.parametrize("path", ROUTES)
+def test_stored_data_needs_the_token_even_on_loopback(with_token, path):
+    assert ask(with_token, path, {})[0] == 401
+    assert ask(with_token, path, {}, {"Authorization": "Bearer another-token-altogether"})[0] == 401
+
+
+def test_the_token_works_under_any_name_and_behind_a_proxy(with_token):
+    assert ask(with_token, "/page/keys", {}, BEARER | {"Host": "admin.test", "Via": "1.1 proxy"})[0] == 200
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({}, 200),
+        ({"Host": "localhost:9", "Origin": "http://localhost:9"}, 200),  # through an SSH tunnel
+        ({"Host": "[::1]:9"}, 200),
+        ({"Host": "rebound.test", "Origin": "http://rebound.test"}, 403),
+        ({"Host": "127.0.0.1.rebound.test"}, 403),
+        ({"Host": "["}, 403),
+        ({"Origin": "http://127.0.0.1:9"}, 403),
+        ({"Origin": "null"}, 403),
+        ({"Sec-Fetch-Site": "same-site"}, 403),
+        ({"X-Forwarded-For": "192.0.2.1"}, 403),
+        ({"Content-Type": "text/plain"}, 415),
+    ],
+)
+def test_without_a_token_only_this_machine_sees_stored_data(without_token, headers, status):
+    assert [ask(without_token, path, {}, headers)[0] for path in ROUTES[:2]] == [status, status]
+
+
+def test_without_a_token_an_endpoint_for_other_machines_shows_no_data():
+    headers = Message()
+    headers["Host"] = "localhost"
+    with pytest.raises(HttpRefusal, match="no admin token"):
+        Page(None, None, host="0.0.0.0", has_token=False, https=False).check_source(headers)
+
+
+def test_the_public_view_of_the_group_has_no_stored_data(store, with_token):
+    store["secret-key"] = b"secret-value"
+    with store.lock("secret-lock"):
+        status, group = ask(with_token, "/page/group")
+    assert status == 200
+    assert "secret-" not in json.dumps(group)
+
+
+def test_keys_of_every_type_are_listed_briefly(store, without_token):
+    with redis.Redis.from_url(f"redis://{store.engine.redis_address}/3") as client:
+        client.set("a", b"\xff\n" + "é\u202e".encode(), ex=1000)
+        client.set("b" * 5000, b"x" * 100_000)
+        client.hset("c", "field", "value")
+        client.rpush("d", *range(1000))
+        client.sadd("e", "member")
+        client.zadd("f", {"second": 2, "first": 1})
+        client.xadd("g", {"a": "b"})
+    answer = ask(without_token, "/page/keys", {"database": 3})[1]
+    assert [(key["name"], key["type"], key["size"], key["value"]) for key in answer["keys"]] == [
+        ("a", "string", 7, r"\xff\né\u202e"),
+        ("b" * 1024 + "…", "string", 100_000, "x" * 300 + "…"),
+        ("c", "hash", 1, "field: value"),
+        ("d", "list", 1000, "0, 1, 2, 3, 4, 5, 6, 7, 8, 9…"),
+        ("e", "set", 1, "member"),
+        ("f", "sorted set", 2, "first, second"),
+        ("g", "stream", None, ""),
+    ]
+    assert 900_000 < answer["keys"][0]["ttl_ms"] < 1_010_000
+    assert answer["keys"][1]["ttl_ms"] is None
+    assert answer["databases"][3] == 7
+
+
+def test_pages_have_each_key_of_a_prefix_once(store, without_token):
+    names = [f"paged:{number:03}" for number in range(120)]
+    store.set_many(dict.fromkeys(["paged", *names, "paged;"], b""))
+    pages = [ask(without_token, "/page/keys", {"prefix": "paged:", "offset": at})[1] for at in range(0, 200, 50)]
+    assert [key["name"] for page in pages for key in page["keys"]] == names
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/page/keys", {"database": 16}),  # the group's own, with the hashes of passwords
+        ("/page/keys", {"offset": -1}),
+        ("/page/keys", {"prefix": 1}),
+        ("/page/flag", {"key": "no hex", "expected": "true"}),
+        ("/page/flag", {"key": "61", "expected": "not a flag"}),
+        ("/page/flag", {"key": "61", "expected": "true", "database": 16}),
+    ],
+)
+def test_bad_requests_are_refused(with_token, path, body):
+    assert ask(with_token, path, body, BEARER)[0] == 400
+
+
+def test_a_switch_needs_the_token_keeps_the_ttl_and_overwrites_no_change(store, with_token, without_token):
+    store.set(b"flag\xff", b"true\n", ex=1000)
+    flag = ask(without_token, "/page/keys", {"prefix": "flag"})[1]["keys"][0]["flag"]
+    request = {"key": flag["key"], "expected": flag["value"]}
+    assert ask(without_token, "/page/flag", request)[0] == 403
+    assert ask(with_token, "/page/flag", request, BEARER)[0] == 200
+    assert store[b"flag\xff"] == b"false"
+    assert store.ttl(b"flag\xff") < 1010
+    store[b"flag\xff"] = b"changed"
+    assert ask(with_token, "/page/flag", request, BEARER)[0] == 409
+    assert store[b"flag\xff"] == b"changed"
+
+
+def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
+    with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role:
+        locks = ask(without_token, "/page/locks", {})[1]["locks"]
+        assert [(one["name"], one["kind"], one["token"]) for one in locks] == [
+            ("scheduler", "elected role", role.token),
+            ("nightly", "lock", lock.token),
+        ]
+        assert locks[1]["holder"] == lock.holder
+        assert ask(without_token, "/status")[1]["locks_held"] == 2
+    assert ask(without_token, "/status")[1]["locks_held"] == 0
+
+
+def test_an_admin_address_that_hangs_or_misleads_gives_no_report(cluster, without_token):
+    with socket.create_server(("127.0.0.1", 0)) as hanging:
+        admins = {2: f"127.0.0.1:{hanging.getsockname()[1]}", 3: f"127.0.0.1:{without_token.port}"}
+        with tenure.admin.serve(cluster.stores[1], admins=admins) as endpoint:
+            wait_until(lambda: "another member" in ask(endpoint, "/page/group")[1]["members"][2]["missing"], "reason")
+            group = ask(endpoint, "/page/group")[1]
+    assert ["report" in one for one in group["members"]] == [True, False, False]
+    assert any(line.startswith("member 2: no report") for line in group["problems"])
+
+
+FORK = """
+import os, tenure.admin, tenure.testing
+with tenure.testing.Cluster(1) as cluster:
+    endpoint = tenure.admin.serve(cluster.leader)
+    started, done = os.pipe(), os.pipe()
+    if os.fork() == 0:
+        os.close(done[1])
+        endpoint.close()
+        os.write(started[1], b".")
+        os.read(done[0], 1)
+        os._exit(0)
+    os.read(started[0], 1)
+    endpoint.close()
+    tenure.admin.serve(cluster.leader, f"127.0.0.1:{endpoint.port}").close()
+"""
+
+
+def test_a_forked_child_does_not_keep_the_port():
+    done = subprocess.run([sys.executable, "-c", FORK], env=environment(), capture_output=True, timeout=50, check=False)
+    assert done.returncode == 0, done.stderr
