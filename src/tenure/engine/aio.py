@@ -64,7 +64,7 @@ class LoopInbox:
         tag = next(self._tags)
         future: asyncio.Future[Outcome] = self.loop.create_future()
         claim = calls.post(kind, data, argument, self._inbox, tag)
-        timer = None if math.isinf(timeout_s) else self.loop.call_later(timeout_s, expire, future, call, claim)
+        timer = None if math.isinf(timeout_s) else self.loop.call_later(timeout_s, expire, future, calls, call, claim)
         # The entry stays until its completion arrives, even if the caller gives up. That bounds the inbox.
         self._pending[tag] = Pending(future, timer)
         try:
@@ -104,10 +104,11 @@ class LoopInbox:
             self.loop.remove_reader(self._inbox.fileno())
 
 
-def expire(future: asyncio.Future[Outcome], call: Call, claim: Claim) -> None:
+def expire(future: asyncio.Future[Outcome], calls: Submissions, call: Call, claim: Claim) -> None:
     """Fail a submission whose deadline has passed."""
     if not future.done():
-        future.set_exception(given_up(call) if claim.give_up() else timed_out(call))
+        error = given_up if claim.give_up() else timed_out
+        future.set_exception(error(call, calls.because()))
 
 
 class AsyncEngine:
@@ -227,7 +228,7 @@ class AsyncEngine:
         while (successor := calls.successor(term, target)) is None:
             left = deadline - time.monotonic()
             if left <= 0:
-                raise Timeout("no member has taken over in time, as far as this member knows")
+                raise Timeout(f"no member has taken over in time, as far as this member knows{calls.because()}")
             await asyncio.sleep(min(calls.retry_s, left))
         return successor
 
@@ -239,7 +240,7 @@ class AsyncEngine:
             calls.check()
             left = deadline - time.monotonic()
             if left <= 0:
-                raise Timeout("no leader is known")
+                raise Timeout(f"no leader is known{calls.because()}")
             await asyncio.sleep(min(calls.retry_s, left))
         return leader
 

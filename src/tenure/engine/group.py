@@ -218,7 +218,7 @@ class GroupEngine:
             raise self._calls.error(Call.CONTROL, code, leader)
         while (successor := self._calls.successor(term, target)) is None:
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout("no member has taken over in time, as far as this member knows")
+                raise Timeout(f"no member has taken over in time, as far as this member knows{self._calls.because()}")
             self._calls.pause(deadline_ns)
         return successor
 
@@ -235,7 +235,7 @@ class GroupEngine:
             if leader is not None:
                 return leader
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout("no leader is known")
+                raise Timeout(f"no leader is known{self._calls.because()}")
             self._calls.pause(deadline_ns)
 
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:

@@ -40,6 +40,8 @@ __all__ = [
 logger = logging.getLogger("tenure.engine")
 
 ASK_NS = 1_000_000_000
+EXPLAIN_NS = 20_000_000  # the longest that an error waits for its explanation
+EXPLANATION_KEPT_NS = 200_000_000
 
 
 class Situation(enum.IntEnum):
@@ -200,8 +202,8 @@ def objections(other: Other, situation: Situation) -> Iterator[tuple[str, str]]:
 # {own} is this member, {address} where others reach it, {id} the other one; {add} and {replace} are remedies.
 SITUATIONS: Mapping[int, str] = {
     Situation.FOUNDS: (
-        "waiting for {missing} to found the group: it begins once all its founders run, with the same members in "
-        "their settings"
+        "waiting for {missing} to found the group: the first start needs all members running, with the same list of "
+        "members in their settings"
     ),
     Situation.OUTSIDE: (
         "the group has begun without member {own}, which will not found a second one; add it with {add}"
@@ -292,13 +294,35 @@ class MembershipStatus:
         self._core = core
         self._address = address
         self._lock = threading.Lock()
+        self._majority_note = (0, "")  # until when it holds, and its text
         self.remedies = CALLS
         self.report = NOTHING
         self.notices: tuple[Notice, ...] = ()
 
     def because(self) -> str:
         """Return the known reasons why there is no leader, as a suffix for an error message."""
-        return "".join(f"; {one.message}" for one in self.notices[:2])
+        return "".join(f"; {one.message}" for one in self.notices[:2]) or self._missing_majority()
+
+    def _missing_majority(self) -> str:
+        """Name the unreachable voters if the rest are no majority. Calls that time out together share one answer."""
+        now_ns = time.monotonic_ns()
+        until_ns, text = self._majority_note
+        if now_ns < until_ns:
+            return text
+        try:
+            peers, members = self._core.peers(now_ns + EXPLAIN_NS), self._core.members(now_ns + EXPLAIN_NS)
+        except TenureError:
+            return ""
+        voters = members["voters"] if members else ()
+        missing = tuple(sorted(id for id, _, _, connected, *_ in peers or () if id in voters and not connected))
+        needed, text = len(voters) // 2 + 1, ""
+        if missing and len(voters) - len(missing) < needed:
+            text = (
+                f"; member {self._core.member_id} cannot reach {named(missing)}, and no call succeeds with fewer than "
+                f"{needed} of the {len(voters)} voters: start the missing members, or check the network"
+            )
+        self._majority_note = (now_ns + EXPLANATION_KEPT_NS, text)
+        return text
 
     def check_belongs(self) -> None:
         """Raise if the group is known to have begun without this member.

@@ -174,11 +174,13 @@ def failure_name(code: int) -> str | None:
     return FAILURES.get(code, f"code_{code}")
 
 
-def timed_out(call: Call) -> TenureError:
-    """The error for a deadline that passed after the submission had started."""
+def timed_out(call: Call, because: str = "") -> TenureError:
+    """The error for a deadline that passed after the submission had started. `because` is appended to the message."""
     if call is Call.WRITE:
-        return OutcomeUnknown("no outcome before the deadline: the command may take effect now, later or never")
-    return Timeout("the deadline passed")
+        return OutcomeUnknown(
+            f"no outcome before the deadline: the command may take effect now, later or never{because}"
+        )
+    return Timeout(f"the deadline passed{because}")
 
 
 def given_up(call: Call, because: str = "") -> TenureError:
