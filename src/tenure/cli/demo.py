@@ -270,6 +270,7 @@ class Demo:
         told = [("Redis", f"redis-cli -p {ports[0]} incr visits     (any member: {', '.join(ports)})")]
         told.append(("status", f"tenure status {first.admin}"))
         told.append(("metrics", f"curl http://{first.admin}/metrics"))
+        told.append(("in a browser", f"http://{first.admin}/"))
         told.append(("logs and data", str(self.cluster.directory)))
         return told
 
@@ -279,7 +280,7 @@ class Demo:
         from rich.console import Console
         from rich.live import Live
 
-        from tenure.cli.demo_view import plain_line, render
+        from tenure.cli.demo_view import legend, plain_line, render
 
         if self.plain:
             for what, command in self._connect():
@@ -296,6 +297,7 @@ class Demo:
             yield write
             return
         console = Console()
+        console.print(legend())
         with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
             yield lambda scene: live.update(render(scene, console.width), refresh=True)
         if not console.is_terminal:

@@ -24,17 +24,29 @@ if TYPE_CHECKING:
 
     from tenure.cli.demo_cluster import Member
 
-__all__ = ["Failover", "Scene", "Totals", "lease_bar", "plain_line", "render", "totals"]
+__all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "render", "totals"]
 
 MS = 1_000_000
 WIDE = 100  # cells, from which on there is room for explanations
 CALLS = {
-    "lease_read": ("lease read", "memory, behind the lease", "green"),
-    "linearizable_read": ("quorum read", "ReadIndex, one round", "cyan"),
-    "write": ("write", "replicated and synced", "magenta"),
+    "lease_read": ("lease read", "from the leader's memory", "green"),
+    "linearizable_read": ("quorum read", "asks a majority first", "cyan"),
+    "write": ("write", "stored on a majority of disks", "magenta"),
     "redis_get": ("Redis GET", "over TCP, from any member", "green"),
     "redis_incr": ("Redis INCR", "over TCP, to any member", "magenta"),
 }
+LEGEND = (
+    ("this demo", "Three members run on this machine under a small load. One of them is elected leader."),
+    ("lease", "The time for which the leader may answer reads from memory. It keeps renewing it."),
+    ("quorum", "A majority of the members. Without a lease, a read has to ask one."),
+    ("term", "Rises with each election."),
+    (
+        "commit, applied",
+        "Log entries (batches of writes) that a majority has stored, and that this member has applied.",
+    ),
+    ("stale read", "A read that misses an acknowledged write. The demo checks for them; there must be none."),
+    ("latency", "Half of the calls are faster than the median (p50), and 99 in 100 are faster than p99."),
+)
 DECADES = (1e1, 1e8)  # of the latency scale, in nanoseconds
 
 
@@ -169,6 +181,16 @@ def render(scene: Scene, width: int = WIDE) -> RenderableType:
     return Group(*parts)
 
 
+def legend() -> Panel:
+    """What the words in the picture mean. It is printed once, so the part that is redrawn stays short."""
+    table = Table(box=None, show_header=False, pad_edge=False)
+    table.add_column(style="bold", no_wrap=True)
+    table.add_column()
+    for word, meaning in LEGEND:
+        table.add_row(word, meaning)
+    return Panel(table, title="how to read this", title_align="left", box=box.ROUNDED, border_style="dim")
+
+
 def header(scene: Scene) -> Text:
     """One line: what this is, and how long it has been running."""
     clock = f"{scene.elapsed_s:.0f} s" if scene.seconds is None else f"{scene.elapsed_s:.0f} of {scene.seconds:.0f} s"
@@ -201,7 +223,7 @@ def members_panel(scene: Scene) -> Panel:
         )
     return Panel(
         Group(table, Text(), sums(scene.totals)),
-        title="cluster",
+        title="cluster: the leader reads from memory while its lease lasts",
         title_align="left",
         box=box.ROUNDED,
         border_style="dim",
@@ -213,7 +235,7 @@ def sums(total: Totals) -> Table:
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
-    reads.append(", as those at followers always do", style="dim")
+    reads.append(" (followers always do)", style="dim")
     lapses = ", ".join(
         f"{count} by {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
     )
@@ -221,7 +243,7 @@ def sums(total: Totals) -> Table:
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True, min_width=len("Redis clients"))
     table.add_column()
-    table.add_row("lease reads", reads)
+    table.add_row("reads", reads)
     table.add_row("leases lapsed", lapses or Text("never", style="dim"))
     if total.redis:
         counts = total.redis
@@ -230,7 +252,9 @@ def sums(total: Totals) -> Table:
             f"{counts['gets']:,} GET, {counts['incrs']:,} INCR, {counts['errors']:,} error replies, "
             f"{counts['unanswered']:,} unanswered",
         )
-    table.add_row("stale reads", stale)
+    table.add_row(
+        "stale reads", stale.append("  reads that missed an acknowledged write", style="dim not bold default")
+    )
     return table
 
 
@@ -267,7 +291,7 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
     """Median and 99th percentile of each call, on a logarithmic scale."""
     table = Table(box=None, expand=True, pad_edge=False, header_style="dim")
     table.add_column("call", no_wrap=True, min_width=max(len(name) for name, _, _ in CALLS.values()))
-    table.add_column("p50", justify="right", no_wrap=True, min_width=8)
+    table.add_column("median", justify="right", no_wrap=True, min_width=8)
     table.add_column("p99", justify="right", no_wrap=True, min_width=8)
     table.add_column("calls", justify="right", no_wrap=True)
     table.add_column(scale_heading(), no_wrap=True)
@@ -287,7 +311,7 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
         where += f"; a lease read costs 1/{quorum / lease:,.0f} of a quorum read"
     return Panel(
         table,
-        title="latency",
+        title="latency: █ median, ━ up to p99; each mark is 100 times slower",
         title_align="left",
         subtitle=where,
         subtitle_align="left",
@@ -334,7 +358,11 @@ def failover_panel(failover: Failover) -> Panel:
     for since_ns, style, sentence in failover.story():
         story.add_row(Text(f"+{since_ns / MS:,.0f} ms", style="bold"), Text(sentence, style=style))
     return Panel(
-        Group(ruler(failover), story), title="fail-over", title_align="left", box=box.ROUNDED, border_style="yellow"
+        Group(ruler(failover), story),
+        title="fail-over: the old lease ends before the new one begins",
+        title_align="left",
+        box=box.ROUNDED,
+        border_style="yellow",
     )
 
 

@@ -72,7 +72,15 @@ def test_in_a_terminal_it_draws_a_picture():
                 drawn += part
     os.close(master)
     assert demo.returncode == 0, drawn[-2000:].decode()
-    for part in ("cluster", "lease remaining", "latency", "quorum read", "redis-cli -p", "✓ 0 stale reads"):
+    for part in (
+        "how to read this",
+        "cluster",
+        "lease remaining",
+        "latency",
+        "quorum read",
+        "redis-cli -p",
+        "✓ 0 stale reads",
+    ):
         assert part in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn.decode())
 
 
