@@ -1,7 +1,7 @@
 """`GroupView`: the reports of all members, gathered by one of them for its page.
 
 Other members are asked for /status only while somebody looks. Each has at most one request under way, whose answer all
-viewers share, and a member that hangs delays the page by a fraction of a second at most.
+viewers share, and a member that hangs delays the page by less than a second.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 REUSE_S = 0.5  # an answer serves all viewers for this long
-WAIT_S = 0.3
+WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
 NO_ADDRESS = "Its admin address is not known here. Its own page has its numbers."
@@ -53,16 +53,21 @@ class RemoteReport:
     def _ask(self, idle: threading.Event) -> None:
         try:
             self._answer = ask_status(self._address, timeout=TIMEOUT_S, tls=self._tls())
-        except (TenureError, OSError, ValueError) as error:
-            self._answer = f"no report from {self._address}: {getattr(error, 'strerror', None) or error}"
+        except TenureError as error:
+            self._answer = str(error)
+        except (OSError, ValueError) as error:
+            self._answer = f"{self._address}: {getattr(error, 'strerror', None) or error}"
         finally:
             self._answered = time.monotonic()
             idle.set()
 
     def latest(self) -> dict[str, Any] | str:
-        """The report, or why there is none."""
-        self._idle.wait(max(0.0, self._asked + WAIT_S - time.monotonic()))
-        return self._answer if time.monotonic() - self._answered < STALE_S else f"no report from {self._address} yet"
+        """The report, or why there is none. It is marked `overdue` if a newer one should have come."""
+        on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - time.monotonic()))
+        if time.monotonic() - self._answered >= STALE_S:
+            return f"{self._address} has not answered yet"
+        answer = self._answer
+        return answer if on_time or isinstance(answer, str) else answer | {"overdue": True}
 
 
 class GroupView:
@@ -94,7 +99,7 @@ class GroupView:
                 one["missing"] = NO_ADDRESS
             elif isinstance(answer, str):
                 one["missing"] = "Its admin endpoint does not answer."
-                silent.append(f"member {one['id']}: {answer}")
+                silent.append(f"no report from member {one['id']}: {answer}")
             elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (one["id"], own["cluster"]):
                 one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
             else:

@@ -1,4 +1,4 @@
-"""The admin page in the system's Chromium. With TENURE_PICTURES=docs/images, the manual's pictures are taken anew."""
+"""The admin page in the system's Chromium. TENURE_PICTURES=FOLDER saves screenshots there."""
 
 from __future__ import annotations
 

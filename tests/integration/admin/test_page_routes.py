@@ -144,7 +144,7 @@ def test_an_admin_address_that_hangs_or_misleads_gives_no_report(cluster, withou
             wait_until(lambda: "another member" in ask(endpoint, "/page/group")[1]["members"][2]["missing"], "reason")
             group = ask(endpoint, "/page/group")[1]
     assert ["report" in one for one in group["members"]] == [True, False, False]
-    assert any(line.startswith("member 2: no report") for line in group["problems"])
+    assert any(line.startswith("no report from member 2") for line in group["problems"])
 
 
 FORK = """

@@ -16,7 +16,7 @@ const leaseSamples = [];
 export function showGroup(group) {
   const own = group.members.find((member) => member.id === group.member_id).report;
   const reports = group.members.flatMap((member) => member.report ?? []);
-  const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader");
+  const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader" && !report.overdue);
   const committed = Math.max(...reports.map((report) => report.commit_index ?? 0));
   document.title = `${own.cluster} · tenure`;
   show("cluster", own.cluster);
@@ -59,9 +59,10 @@ function memberCard(member, own, committed) {
   );
 }
 
-function roleOf({ id, report, learner }, own) {
+function roleOf({ id, report, learner, admin }, own) {
   if (!report) {
     if (!own.peers?.find((peer) => peer.id === id)?.connected) return ["bad", "not connected"];
+    if (admin) return ["warn", "no report"];
     return id === own.leader ? ROLES.leader : ["", "connected"];
   }
   if (learner && report.state === "follower") return ["", "learner, no vote"];
@@ -89,20 +90,20 @@ function* factsOf(report, committed) {
 
 function showLease(own, leader) {
   if (own.lease_duration_ns === 0) return show("lease-now", "Leases are switched off in the settings: every read asks a quorum.");
-  if (own.leader && !leader) return show("lease-now", `The lease is on the page of member ${own.leader}, whose report is missing here.`);
   const now = Date.now();
   const left = leader?.lease_remaining_ns ?? 0;
   const renewals = renewalRate(leaseSamples.at(-1)?.leader, leader);
   leaseSamples.push({ at: now, leader, share: left && left / leader.lease_duration_ns });
   while (leaseSamples.length > LEASE_SAMPLES || now - leaseSamples[0].at > 2000 * LEASE_SAMPLES) leaseSamples.shift();
+  const unknown = own.leader && !leader;
   const figure = left
     ? [element("strong.figure", duration(left / 1e9)), ` left on member ${leader.member_id}${renewals}`]
-    : element("strong.figure", "No lease");
+    : [element("strong.figure", unknown ? "Unknown" : "No lease"), unknown && ` here: see the page of member ${own.leader}`];
   show(
     "lease-now",
     element(`p.${left ? "good" : "warn"}`, figure),
     element("div.good", bars([...Array(LEASE_SAMPLES - leaseSamples.length).fill(0), ...leaseSamples.map(({ share }) => share)])),
-    element("div.spread.note", element("span", "Time left, a bar a second while this page is open"), element("span", "now")),
+    element("p.note", "Time left, a bar a second while this page is open"),
   );
 }
 
