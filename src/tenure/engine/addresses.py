@@ -12,7 +12,7 @@ import socket
 
 from tenure.config import refuse
 
-__all__ = ["dialled", "listening", "written"]
+__all__ = ["dialled", "is_unspecified", "listening", "written"]
 
 MOST_NAME_CHARACTERS = 253
 
@@ -84,3 +84,11 @@ def name(field: str, host: str) -> str:
     if not 0 < len(encoded) <= MOST_NAME_CHARACTERS or not encoded.isprintable() or " " in encoded or ":" in encoded:
         raise refuse(field, f"{host!r} is neither a numeric address nor a name")
     return encoded
+
+
+def is_unspecified(host: str) -> bool:
+    """Whether it stands for all addresses of this machine; a name does not."""
+    try:
+        return ipaddress.ip_address(host).is_unspecified
+    except ValueError:
+        return False

@@ -7,22 +7,19 @@ Ctrl-C during `close` makes the end come at once; a second signal is never ignor
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import logging
 import os
 import time
 import weakref
 from functools import partial
-from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
-from tenure._redis.scripting.lua import scripts_lacking
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config, check_listen_address, refuse
-from tenure.engine.addresses import dialled, listening, written
+from tenure.engine.addresses import dialled, is_unspecified, listening, written
 from tenure.engine.applying import ApplyPump
 from tenure.engine.builds import note_build
 from tenure.engine.certificates import certificate_notices
@@ -30,6 +27,7 @@ from tenure.engine.cluster_name import cluster_uuid
 from tenure.engine.conversion import convert_former
 from tenure.engine.credentials import Credentials
 from tenure.engine.first_release import EarlierCalls
+from tenure.engine.front_ends import HostFacts
 from tenure.engine.greenlets import check_threads, suited
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.lifecycle import Lifecycle
@@ -39,6 +37,7 @@ from tenure.engine.newcomers import meet
 from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, opening_error
 from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
 from tenure.engine.pumps import EVENT_FAILED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS, ROLES, EventPump, Leadership
+from tenure.engine.redis_clients import RedisClients, RedisProperties
 from tenure.engine.replacement import Replacer
 from tenure.engine.roster import make_parents
 from tenure.engine.submissions import Submissions, check_member_id
@@ -51,19 +50,17 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._host.python.group_core import GroupCore
-    from tenure._net.tls import SecureContext
-    from tenure._redis.connections.edge import RedisFrontEnd
+    from tenure.engine.front_ends import FrontEndFactory
     from tenure.machine import StateMachine
 
 __all__ = ["NativeEngine"]
 
 logger = logging.getLogger("tenure.engine")
 
-MOST_IO_THREADS = 64
 MOST_GROUPS = 1024
 
 
-class NativeEngine(GroupEngine, EarlierCalls):
+class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     """The engine that tenure brings along: a host, and its member of the group that the host belongs to."""
 
     def __init__(
@@ -83,6 +80,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
         redis_password: str | None = None,
         io_threads: int = 0,
         groups: int = 1,
+        front_ends: Sequence[FrontEndFactory] = (),
     ) -> None:
         """Open the directory, listen, and start to take part.
 
@@ -109,6 +107,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
             groups: how many groups there are, each with a leader, a log and, for the native key-value store alone, a
                 state of its own; they share the host's threads, files and connections. The same number on all members
                 and at every start. Who belongs to the first belongs to all.
+            front_ends: further compiled servers to run on the host's loop.
 
         Raises:
             InvalidArgument: an argument makes no sense; the message names it.
@@ -138,7 +137,8 @@ class NativeEngine(GroupEngine, EarlierCalls):
         if machine is not None and machine.lacks is not None:
             logger.warning("member %d takes no snapshots: %s has no method %s", member_id, machine.name, machine.lacks)
         further = further_machines(groups, state_machine)
-        self._redis = redis_place(redis, redis_listen, addresses[member_id][0])
+        if isinstance(state_machine, KeyValueMachine):
+            load_request_languages()
         options = config.options()
         options["dumps"] = machine is not None and machine.dumps
         if is_unspecified(addresses[member_id][0]):  # of use on this machine alone: others keep to their settings
@@ -146,17 +146,11 @@ class NativeEngine(GroupEngine, EarlierCalls):
         if config.fsync == "never":
             logger.warning('member %d runs with fsync="never": a power cut loses acknowledged writes', member_id)
         self._credentials = credentials = Credentials(config)
-        self._front = redis_front(
-            self._redis,
-            redis_password,
-            state_machine,
-            config=config,
-            io_threads=io_threads,
-            cluster=cluster_id,
-            tls=credentials.clients,
-        )
-        if self._front is not None and (lacking := scripts_lacking()):
-            logger.warning("member %d refuses the scripts of Redis clients: %s", member_id, lacking)
+        self._redis = RedisClients(redis, redis_listen, redis_password, io_threads)
+        facts = HostFacts(state_machine, config, cluster_id, member_id, addresses[member_id][0], credentials.clients)
+        # Members address each other's front ends by position, so the first one stays first.
+        factories: list[FrontEndFactory] = [self._redis, *front_ends]
+        fronts = tuple(front for make in factories if (front := make(facts)) is not None)
         identity = cluster_uuid(cluster_id)
         self._cluster = cluster_id if isinstance(cluster_id, str) else str(identity)
         self._directory = directory
@@ -184,7 +178,7 @@ class NativeEngine(GroupEngine, EarlierCalls):
                 listen=(place[0].encode(), place[1]),
                 options=options,
                 members_tls=credentials.members,
-                fronts=() if self._front is None else (self._front,),
+                fronts=fronts,
                 further=further,
             )
         except CoreError as failure:
@@ -296,24 +290,6 @@ class NativeEngine(GroupEngine, EarlierCalls):
     def port(self) -> int:
         """The port on which other members reach this one."""
         return self._port
-
-    @property
-    def redis_address(self) -> str | None:
-        """Where Redis clients reach this member, with the port that was really taken; None where they do not."""
-        if self._redis is None:
-            return None
-        host, port = self._redis.reached
-        return written(host, port or (self._front and self._front.port) or 0)
-
-    @property
-    def redis_counters(self) -> Mapping[str, int]:
-        """What the Redis front end counts, by name; empty without one."""
-        return MappingProxyType({} if self._front is None else self._front.gauges())
-
-    @property
-    def redis_threads(self) -> Sequence[Mapping[str, int]]:
-        """The load of each of the `io_threads`: its clients, commands, lease hits, passes and busy nanoseconds."""
-        return () if self._front is None else tuple(MappingProxyType(one) for one in self._front.threads())
 
     @property
     def config(self) -> Config:
@@ -487,26 +463,6 @@ class NativeEngine(GroupEngine, EarlierCalls):
         await self.aio.close()
 
 
-class RedisPlace(NamedTuple):
-    """Where Redis clients reach a member, and where it listens for them: host and port."""
-
-    reached: tuple[str, int]
-    listen: tuple[str, int]
-
-
-def redis_place(address: str | None, listen: str | None, peer_host: str) -> RedisPlace | None:
-    """Who says only that it listens everywhere is reached by clients on the host where other members reach it."""
-    if address is not None and listen is not None:
-        return RedisPlace(dialled("redis", address), listening("redis_listen", listen))
-    only = listen if address is None else address
-    if only is None:
-        return None
-    host, port = place = listening("redis", only)
-    if is_unspecified(host):
-        return RedisPlace((peer_host, port), place)
-    return RedisPlace(dialled("redis", only), place)  # a name stays one: certificates may carry it
-
-
 def following(
     group: GroupMembership, membership_status: MembershipStatus, replacer: Replacer
 ) -> Callable[[int, int], None]:
@@ -524,53 +480,12 @@ def following(
     return follow
 
 
-def redis_front(
-    place: RedisPlace | None,
-    password: str | None,
-    state_machine: object,
-    *,
-    config: Config,
-    cluster: object,
-    tls: SecureContext | None = None,
-    io_threads: object = 0,
-) -> RedisFrontEnd | None:
-    """What serves a member's Redis clients; None without a place."""
-    if isinstance(state_machine, KeyValueMachine):
-        # What a member asks the leader must understand, whether its own program ever asks the like or not.
-        import tenure._redis.codec
-        import tenure._store.deduplication
-        import tenure._store.locks
-        import tenure._store.transaction  # noqa: F401 - importing a language teaches it to the store
-    if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MOST_IO_THREADS:
-        raise refuse("io_threads", f"{io_threads!r} is no number of threads, 0 to {MOST_IO_THREADS}")
-    if io_threads and place is None:
-        raise refuse("io_threads", "are for Redis clients: say `redis`, too")
-    if place is None:
-        return None
-    from tenure._redis.connections.edge import RedisFrontEnd
-
-    if not isinstance(state_machine, KeyValueMachine):
-        raise refuse("redis", "Redis clients need the native key-value store as the state machine")
-    host, port = place.listen
-    lacking = [] if config.certificate_file is not None else ["a certificate_file with its key_file"]
-    if password is None:
-        lacking.append("a redis_password")
-    check_listen_address(host, insecure=config.insecure, lacking=lacking)
-    if password == "":
-        raise refuse("redis_password", "is empty: None stands for no password")
-    # a value travels in a request, or in a dump, with something around it
-    most_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
-    return RedisFrontEnd(
-        state_machine,
-        max_argument_bytes=most_bytes,
-        max_request_bytes=2 * most_bytes,
-        listen=(host.encode(), port),
-        reached=(place.reached[0].encode(), place.reached[1]),
-        password=None if password is None else password.encode(),
-        name=cluster.encode() if isinstance(cluster, str) else None,
-        tls=tls,
-        io_threads=io_threads,
-    )
+def load_request_languages() -> None:
+    """A leader must understand every request of another member, even if its own program never makes one like it."""
+    import tenure._redis.codec
+    import tenure._store.deduplication
+    import tenure._store.locks
+    import tenure._store.transaction  # noqa: F401 - importing a language registers it with the store
 
 
 def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
@@ -580,14 +495,6 @@ def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMac
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
         raise refuse("groups", "more than one are for the native key-value store alone")
     return tuple(KeyValueMachine() for _ in range(groups - 1))
-
-
-def is_unspecified(host: str) -> bool:
-    """Whether it stands for all addresses of this machine; a name does not."""
-    try:
-        return ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return False
 
 
 def reached(members: Mapping[int, str], *, insecure: bool) -> dict[int, tuple[str, int]]:

@@ -1,0 +1,29 @@
+"""Front ends: compiled servers that run on a host's loop. An engine is handed them, and knows no protocol itself."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._host.front_end import FrontEnd
+    from tenure._net.tls import SecureContext
+    from tenure.config import Config
+
+__all__ = ["FrontEndFactory", "HostFacts"]
+
+
+class HostFacts(NamedTuple):
+    """What a front end learns about the host that is being opened."""
+
+    state_machine: object
+    config: Config
+    cluster: object
+    member_id: int
+    host: str  # where other members reach this one
+    tls: SecureContext | None  # for clients
+
+
+# Called once, before the directory is touched. None: there is nothing to serve.
+FrontEndFactory: TypeAlias = "Callable[[HostFacts], FrontEnd | None]"

@@ -1,0 +1,121 @@
+"""The front end for Redis clients: its arguments, and what an engine reports about it."""
+
+from __future__ import annotations
+
+import logging
+from types import MappingProxyType
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._store.machine import KeyValueMachine
+from tenure.config import check_listen_address, refuse
+from tenure.engine.addresses import dialled, is_unspecified, listening, written
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from tenure._redis.connections.edge import RedisFrontEnd
+    from tenure.engine.front_ends import HostFacts
+
+__all__ = ["RedisClients", "RedisProperties"]
+
+logger = logging.getLogger("tenure.engine")
+
+MOST_IO_THREADS = 64
+
+
+class RedisPlace(NamedTuple):
+    """Where Redis clients reach a member, and where it listens for them: host and port."""
+
+    reached: tuple[str, int]
+    listen: tuple[str, int]
+
+
+def redis_place(address: str | None, listen: str | None, peer_host: str) -> RedisPlace | None:
+    """A member that listens on all addresses is reached on the host where its peers reach it."""
+    if address is not None and listen is not None:
+        return RedisPlace(dialled("redis", address), listening("redis_listen", listen))
+    only = listen if address is None else address
+    if only is None:
+        return None
+    host, port = place = listening("redis", only)
+    if is_unspecified(host):
+        return RedisPlace((peer_host, port), place)
+    return RedisPlace(dialled("redis", only), place)  # a name stays one: certificates may carry it
+
+
+class RedisClients:
+    """A `FrontEndFactory`. `NativeEngine` documents the arguments.
+
+    Attributes:
+        place, front: None without an address, and before the factory was called.
+    """
+
+    def __init__(self, address: str | None, listen: str | None, password: str | None, io_threads: object) -> None:
+        if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MOST_IO_THREADS:
+            raise refuse("io_threads", f"{io_threads!r} is not a number of threads, 0 to {MOST_IO_THREADS}")
+        if io_threads and address is None and listen is None:
+            raise refuse("io_threads", "are for Redis clients: pass `redis`, too")
+        self._addresses = (address, listen)
+        self._password = password
+        self._io_threads = io_threads
+        self.place: RedisPlace | None = None
+        self.front: RedisFrontEnd | None = None
+
+    def __call__(self, facts: HostFacts) -> RedisFrontEnd | None:
+        """Make the front end, if there is an address for it."""
+        self.place = place = redis_place(*self._addresses, facts.host)
+        if place is None:
+            return None
+        from tenure._redis.connections.edge import RedisFrontEnd
+        from tenure._redis.scripting.lua import scripts_lacking
+
+        if not isinstance(facts.state_machine, KeyValueMachine):
+            raise refuse("redis", "Redis clients need the native key-value store as the state machine")
+        config, password = facts.config, self._password
+        host, port = place.listen
+        lacking = [] if config.certificate_file is not None else ["a certificate_file with its key_file"]
+        if password is None:
+            lacking.append("a redis_password")
+        check_listen_address(host, insecure=config.insecure, lacking=lacking)
+        if password == "":
+            raise refuse("redis_password", "is empty: None stands for no password")
+        if reason := scripts_lacking():
+            logger.warning("member %d refuses the scripts of Redis clients: %s", facts.member_id, reason)
+        # A request or a dump is a little larger than the value in it.
+        most_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
+        self.front = RedisFrontEnd(
+            facts.state_machine,
+            max_argument_bytes=most_bytes,
+            max_request_bytes=2 * most_bytes,
+            listen=(host.encode(), port),
+            reached=(place.reached[0].encode(), place.reached[1]),
+            password=None if password is None else password.encode(),
+            name=facts.cluster.encode() if isinstance(facts.cluster, str) else None,
+            tls=facts.tls,
+            io_threads=self._io_threads,
+        )
+        return self.front
+
+
+class RedisProperties:
+    """The properties of `NativeEngine` that describe its Redis clients."""
+
+    _redis: RedisClients
+
+    @property
+    def redis_address(self) -> str | None:
+        """Where Redis clients reach this member, with the actual port; None if it serves none."""
+        if self._redis.place is None or self._redis.front is None:
+            return None
+        host, port = self._redis.place.reached
+        return written(host, port or self._redis.front.port or 0)
+
+    @property
+    def redis_counters(self) -> Mapping[str, int]:
+        """The counters of the Redis front end, by name; empty without one."""
+        return MappingProxyType({} if self._redis.front is None else self._redis.front.gauges())
+
+    @property
+    def redis_threads(self) -> Sequence[Mapping[str, int]]:
+        """The load of each of the `io_threads`: its clients, commands, lease hits, passes and busy nanoseconds."""
+        return () if self._redis.front is None else tuple(map(MappingProxyType, self._redis.front.threads()))
