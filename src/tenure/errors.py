@@ -436,7 +436,7 @@ class CorruptLog(StorageError):
 class DirectoryLocked(StorageError):
     """Another process uses this directory.
 
-    Stop that process, or use its member through `tenure.connect`. `pid` is the process, if known.
+    Stop that process, or pass `shared=True` to `tenure.open` in both. `pid` is the process, if known.
     """
 
     code = "directory_locked"

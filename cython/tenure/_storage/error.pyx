@@ -90,7 +90,7 @@ cdef object locked_by(pid, path):
         message = f"another process uses {directory}"
     else:
         message = f"process {pid}{name_of(pid)} uses {directory}: one process at a time can"
-    return errors.DirectoryLocked(message, path=path, pid=pid)
+    return errors.DirectoryLocked(f"{message}. To share a store, pass shared=True to every tenure.open", path=path, pid=pid)
 
 
 cdef object name_of(pid):

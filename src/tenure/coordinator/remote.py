@@ -29,7 +29,7 @@ from tenure.coordinator.connection import Connection
 from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
-from tenure.coordinator.sessions import Session
+from tenure.coordinator.sessions import REPEATED_S, Session
 from tenure.engine.addresses import dialled
 from tenure.engine.protocol import ProposalResult
 from tenure.errors import (
@@ -54,7 +54,6 @@ __all__ = ["Connected", "connect"]
 
 CALL_S = 10.0
 PAUSE_S = 0.05
-REPEATED_S = 43200.0  # for so long a write may be sent again: members forget their answers after a day
 ANY_FATE = "it may take effect now, later or never"
 NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"

@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-__all__ = ["Session"]
+__all__ = ["REPEATED_S", "Session"]
 
+REPEATED_S = 43200.0  # for so long a write may be sent again: members forget their answers after a day
 UNDER_WAY_S = 10.0  # for so long a request that nobody waits for any more may still arrive somewhere
 
 

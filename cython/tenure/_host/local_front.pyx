@@ -1,0 +1,366 @@
+"""The front end for attached processes: their writes and fences reach the host's loop without Python.
+
+A process makes a socket pair and sends one end through the *door*, a datagram socket that it got in its handshake. So only
+processes that may read the whole store can connect. A connection carries any number of requests at once:
+
+    request    RequestHead, then `size` bytes: a request to the store that may be repeated (`_store/deduplication.pxd`)
+    reply      ReplyHead, then `size` bytes: the store's answer
+
+Each request gets one reply with its tag. Time limits are the client's: it sends GIVE_UP, and the reply says whether the
+request may still take effect. The end of a connection gives up all its requests. Only the loop thread runs this code.
+"""
+
+cimport cython
+from libc.stdint cimport SIZE_MAX, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memcpy
+
+from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.clock cimport clock_now_ns
+from tenure._core.posix cimport (
+    EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event, errno,
+)
+from tenure._core.vec cimport Vec
+from tenure._host.forwarder cimport AWAIT_APPLY, REPEATABLE, forwarder_submit, forwarder_tick
+from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostPlace
+from tenure._host.member cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, member_read
+from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
+from tenure._net.buffer cimport (
+    Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
+)
+from tenure._net.socket cimport MSG_NOSIGNAL, SHUT_RDWR, recv, send, shutdown
+from tenure._raft.types cimport ERR_MEMORY, OK
+
+
+cdef extern from * nogil:
+    """
+    #include <string.h>
+    #include <sys/socket.h>
+    static int receive_descriptor(int from) noexcept {
+        char byte;
+        alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+        iovec data = {&byte, 1};
+        msghdr message = {};
+        message.msg_iov = &data;
+        message.msg_iovlen = 1;
+        message.msg_control = control;
+        message.msg_controllen = CMSG_LEN(sizeof(int));
+        if (recvmsg(from, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) < 0) return -1;
+        cmsghdr* head = CMSG_FIRSTHDR(&message);
+        int fd = -1;
+        if (head && head->cmsg_type == SCM_RIGHTS && head->cmsg_len == CMSG_LEN(sizeof fd))
+            memcpy(&fd, CMSG_DATA(head), sizeof fd);
+        return fd;
+    }
+    """
+    const int MSG_DONTWAIT
+    int receive_descriptor(int door) noexcept       # -1: none has come, or this process has too many
+
+
+cdef enum:
+    KIND_CALL = 1
+    KIND_FENCE = 2
+    KIND_GIVE_UP = 3
+    READ_BYTES = 1 << 14
+    KEPT_BYTES = 1 << 17        # an empty buffer above this size is freed
+
+CALL = KIND_CALL
+FENCE = KIND_FENCE
+GIVE_UP = KIND_GIVE_UP
+
+cdef struct RequestHead:
+    uint32_t size
+    uint32_t kind
+    uint64_t tag
+
+cdef struct ReplyHead:
+    uint32_t size
+    int32_t code
+    uint64_t tag
+    uint64_t index
+    uint64_t term
+
+cdef struct Request:
+    Completion completion       # first, so that the callback finds the request
+    Client* client              # null: it was given up, and only waits for its callback
+    uint64_t tag
+    Request* older
+    Request* newer
+
+cdef struct Client:
+    Local* local
+    int fd
+    Buffer input
+    Buffer output
+    Request* oldest
+    Request* newest
+    bint awaits_room            # epoll reports when the socket takes more
+    bint broken                 # the next flush closes it
+    bint due                    # it is in the list for the next flush
+    Client* next_due
+
+cdef struct Local:
+    HostPlace place
+    int door
+    Vec[Client*] clients        # by descriptor
+    Client* due
+    bint stopping
+    bint gave_up                # some request was given up in this pass
+
+
+cdef bint watch(Local* local, int operation, int fd, uint32_t events) noexcept nogil:
+    cdef epoll_event event
+    event.events = events
+    event.data.u64 = <uint64_t>(FIRST_FRONT_TAG + local.place.number) << 56 | <uint64_t>fd
+    return epoll_ctl(local.place.epoll_fd, operation, fd, &event) == 0
+
+
+cdef void make_due(Client* c) noexcept nogil:
+    if not c.due:
+        c.due = True
+        c.next_due = c.local.due
+        c.local.due = c
+
+
+# ------------------------------------------------------------------------------------------------------------ requests
+
+cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* value) noexcept nogil:
+    """Answers the request and separates it from its client."""
+    cdef Client* c = r.client
+    cdef ReplyHead head = ReplyHead(value.size if value != NULL else 0, code, r.tag, index, term)
+    cdef char* room = buffer_reserve(&c.output, sizeof(head) + head.size, SIZE_MAX)
+    if room == NULL:
+        c.broken = True
+    else:
+        memcpy(room, &head, sizeof(head))
+        if head.size:
+            memcpy(room + sizeof(head), value.bytes(), head.size)
+        buffer_commit(&c.output, sizeof(head) + head.size)
+    make_due(c)
+    r.client = NULL
+    if r.older == NULL:
+        c.oldest = r.newer
+    else:
+        r.older.newer = r.newer
+    if r.newer == NULL:
+        c.newest = r.older
+    else:
+        r.newer.older = r.older
+
+
+cdef void done(Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    cdef Request* r = <Request*>self
+    if r.client != NULL:
+        reply(r, code, index, term, value)
+    blob_release(value)
+    free(r)
+
+
+cdef void give_up(Request* r) noexcept nogil:
+    r.client.local.gave_up = True
+    reply(r, OUTCOME_GIVEN_UP if r.completion.claim == CLAIM_OPEN else OUTCOME_UNKNOWN, 0, 0, NULL)
+    r.completion.claim = CLAIM_GIVEN_UP
+
+
+cdef void submit(Local* local, Request* r, const RequestHead* head, const char* body) noexcept nogil:
+    cdef Caller caller = Caller(NULL, &r.completion)
+    cdef Blob* command
+    if local.stopping or local.place.member.raft.failed != OK:
+        done(&r.completion, OUTCOME_CLOSED if local.stopping else OUTCOME_FAILED, 0, 0, 0, NULL)
+    elif head.kind == KIND_FENCE:
+        member_read(local.place.member, &caller, clock_now_ns())
+    else:
+        command = blob_new(body, head.size)
+        if command == NULL:
+            done(&r.completion, ERR_MEMORY, 0, 0, 0, NULL)
+        else:
+            forwarder_submit(local.place.forwarder, command, &caller, AWAIT_APPLY | REPEATABLE)
+
+
+cdef bint take_request(Client* c, const RequestHead* head, const char* body) noexcept nogil:
+    """False: it is malformed, or there is no memory."""
+    cdef Request* r = c.oldest
+    if head.kind == KIND_GIVE_UP:
+        while r != NULL and r.tag != head.tag:
+            r = r.newer
+        if r != NULL:
+            give_up(r)
+        return True
+    if head.kind != KIND_FENCE and (head.kind != KIND_CALL or head.size == 0):
+        return False
+    r = <Request*>calloc(1, sizeof(Request))
+    if r == NULL:
+        return False
+    r.completion.done = done
+    r.client = c
+    r.tag = head.tag
+    r.older = c.newest
+    if c.newest == NULL:
+        c.oldest = r
+    else:
+        c.newest.newer = r
+    c.newest = r
+    submit(c.local, r, head, body)
+    return True
+
+
+# --------------------------------------------------------------------------------------------------------- connections
+
+cdef void admit(Local* local) noexcept nogil:
+    cdef int fd = receive_descriptor(local.door)
+    cdef Client* c
+    if fd < 0:
+        return
+    while local.clients.size <= <size_t>fd and local.clients.push(NULL):
+        pass
+    c = <Client*>calloc(1, sizeof(Client))
+    if c == NULL or local.clients.size <= <size_t>fd or not watch(local, EPOLL_CTL_ADD, fd, EPOLLIN):
+        free(c)
+        close(fd)
+        return
+    c.local = local
+    c.fd = fd
+    local.clients.data[fd] = c
+
+
+cdef void consume(Buffer* buffer, size_t count) noexcept nogil:
+    buffer_consume(buffer, count)
+    if buffer_size(buffer) == 0 and buffer.capacity > KEPT_BYTES:
+        buffer_release(buffer)
+
+
+cdef bint receive(Client* c) noexcept nogil:
+    """False: the connection has ended."""
+    cdef char* room = buffer_reserve(&c.input, READ_BYTES, SIZE_MAX)
+    cdef RequestHead head
+    cdef ssize_t count
+    if room == NULL:
+        return False
+    count = recv(c.fd, room, buffer_room(&c.input), MSG_DONTWAIT)
+    if count <= 0:
+        return count < 0 and (errno == EAGAIN or errno == EINTR)
+    buffer_commit(&c.input, <size_t>count)
+    while buffer_size(&c.input) >= sizeof(head):
+        memcpy(&head, buffer_front(&c.input), sizeof(head))
+        if buffer_size(&c.input) < sizeof(head) + head.size:
+            break
+        if not take_request(c, &head, buffer_front(&c.input) + sizeof(head)):
+            return False
+        consume(&c.input, sizeof(head) + head.size)
+    return True
+
+
+cdef bint send_replies(Client* c) noexcept nogil:
+    """False: the connection has ended."""
+    cdef ssize_t count
+    if buffer_size(&c.output):
+        count = send(c.fd, buffer_front(&c.output), buffer_size(&c.output), MSG_DONTWAIT | MSG_NOSIGNAL)
+        if count >= 0:
+            consume(&c.output, <size_t>count)
+        elif errno != EAGAIN and errno != EINTR:
+            return False
+    if c.awaits_room == (buffer_size(&c.output) != 0):
+        return True
+    c.awaits_room = not c.awaits_room
+    return watch(c.local, EPOLL_CTL_MOD, c.fd, EPOLLIN | EPOLLOUT if c.awaits_room else EPOLLIN)
+
+
+cdef void give_up_all(Client* c) noexcept nogil:
+    while c.oldest != NULL:
+        give_up(c.oldest)
+
+
+cdef void drop(Client* c) noexcept nogil:
+    c.due = True                # keeps it out of the list
+    give_up_all(c)
+    # close() alone would do neither while a forked child has a copy of the socket
+    watch(c.local, EPOLL_CTL_DEL, c.fd, 0)
+    shutdown(c.fd, SHUT_RDWR)
+    close(c.fd)
+    c.local.clients.data[c.fd] = NULL
+    buffer_release(&c.input)
+    buffer_release(&c.output)
+    free(c)
+
+
+# --------------------------------------------------------------------------------------------------- hooks of the loop
+
+cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
+    cdef Local* local = <Local*>self
+    cdef int fd = <int><uint32_t>token
+    cdef Client* c
+    if fd == local.door:
+        admit(local)
+        return
+    c = local.clients.data[fd]
+    if events != EPOLLOUT and not receive(c):
+        c.broken = True
+        give_up_all(c)          # now, so that this pass grants it no lock
+    make_due(c)
+
+
+cdef void serve(void* self, int64_t monotonic_ns) noexcept nogil:
+    cdef Local* local = <Local*>self
+    if local.gave_up:
+        local.gave_up = False
+        forwarder_tick(local.place.forwarder, monotonic_ns)     # tells a leader elsewhere at once
+
+
+cdef bint flush(void* self) noexcept nogil:
+    cdef Local* local = <Local*>self
+    cdef Client* c
+    while local.due != NULL:
+        c = local.due
+        local.due = c.next_due
+        c.due = False
+        if c.broken or not send_replies(c):
+            drop(c)
+    return local.gave_up
+
+
+cdef void stop(void* self) noexcept nogil:
+    (<Local*>self).stopping = True
+
+
+cdef void end(void* self) noexcept nogil:
+    cdef Local* local = <Local*>self
+    cdef size_t fd
+    flush(local)
+    for fd in range(local.clients.size):
+        if local.clients.data[fd] != NULL:
+            drop(local.clients.data[fd])
+
+
+cdef void release(void* self) noexcept nogil:
+    (<Local*>self).clients.release()
+    free(self)
+
+
+@cython.final
+cdef class LocalFrontEnd(FrontEnd):
+    """Serves the connections that arrive on the descriptor `door`. The caller keeps that open until the host has stopped."""
+    cdef int door
+
+    def __cinit__(self, int door):
+        self.door = door
+
+    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+        cdef Local* local = <Local*>calloc(1, sizeof(Local))
+        cdef int failure
+        if local == NULL:
+            raise MemoryError("no memory for a front end")
+        local.place = place[0]
+        local.door = self.door
+        if not watch(local, EPOLL_CTL_ADD, self.door, EPOLLIN):
+            failure = errno
+            free(local)
+            raise OSError(failure, "the host cannot watch the socket for attached processes")
+        FrontEnd.open(self, place, calls)
+        calls.self = local
+        calls.on_event = on_event
+        calls.serve = serve
+        calls.flush = flush
+        calls.stop = stop
+        calls.end = end
+        calls.free = release
+        return 0

@@ -1,0 +1,11 @@
+from typing import Final, Self, final
+
+from tenure._host.front_end import FrontEnd
+
+CALL: Final[int]
+FENCE: Final[int]
+GIVE_UP: Final[int]
+
+@final
+class LocalFrontEnd(FrontEnd):
+    def __new__(cls, door: int) -> Self: ...

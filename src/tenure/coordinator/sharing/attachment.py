@@ -1,0 +1,116 @@
+"""`Attachment`: what one process has of one holder. It ends with either of them. Any thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import socket
+import threading
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel
+from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
+from tenure.coordinator.sharing.messages import PROTOCOL, receive, send, send_descriptors
+from tenure.errors import Closed, Refused, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.coordinator.sharing.channels import Reply
+
+__all__ = ["Attachment"]
+
+MOST_IDLE = 32  # channels that are kept for later calls
+
+
+class Attachment:
+    """A completed handshake, and the channels that were opened since.
+
+    Attributes:
+        welcome: what the holder said about itself and the member.
+        ended: whether it is of no more use.
+    """
+
+    def __init__(self, connection: socket.socket) -> None:
+        """Attach over a new connection. Raises `ConnectionError` if the holder ends meanwhile."""
+        send(connection, ("attach", (), {"protocol": PROTOCOL}))
+        welcome, descriptors = receive(connection)
+        if isinstance(welcome, TenureError):
+            raise ConnectionError(str(welcome)) if isinstance(welcome, Closed) else welcome
+        if welcome["protocol"] != PROTOCOL:
+            raise Refused(
+                f"process {welcome['pid']} holds the member with an incompatible version of tenure: "
+                "stop all processes that share the directory, and start them with one version"
+            )
+        self.welcome: dict[str, Any] = welcome
+        self.ended = False
+        self._connection = connection
+        self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
+        self._door.setblocking(False)
+        self._lock = threading.RLock()
+        self._sockets: WeakSet[socket.socket] = WeakSet()
+        self._idle: list[Channel] = []
+        self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
+
+    def follow(self) -> None:
+        """Log the keeper's records until the connection ends."""
+        with contextlib.suppress(OSError):
+            while True:
+                (name, level, text), _ = receive(self._connection)
+                logging.getLogger(name).log(level, "%s", text)
+
+    def end(self) -> None:
+        """Wake all callers. The holder's forked children may keep its ends of the channels open."""
+        with self._lock:
+            self.ended = True
+            self._door.close()
+            for one in list(self._sockets):
+                hang_up(one)
+            self._idle.clear()
+            self._by_loop.clear()
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request to the member once, and wait for its reply."""
+        try:
+            channel = self._idle.pop()
+        except IndexError:
+            try:
+                channel = Channel(self._connect())
+            except OSError as error:
+                return not_sent(error)
+        reply = channel.ask(kind, request, deadline, is_closed)
+        if not channel.broken and len(self._idle) < MOST_IDLE:
+            self._idle.append(channel)
+        return reply
+
+    async def ask_for_asyncio(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """See `ask`."""
+        loop = asyncio.get_running_loop()
+        channel = self._by_loop.get(loop)
+        if channel is None or channel.broken:
+            with self._lock:
+                self._by_loop = {other: kept for other, kept in self._by_loop.items() if not other.is_closed()}
+                try:
+                    channel = self._by_loop[loop] = AsyncChannel(self._connect())
+                except OSError as error:
+                    return not_sent(error)
+        return await channel.ask(kind, request, deadline, is_closed)
+
+    def _connect(self) -> socket.socket:
+        """Open a connection to the compiled front end."""
+        ours, theirs = private_pair()
+        with theirs, self._lock:
+            try:
+                send_descriptors(self._door, b"\0", [theirs.fileno()])
+            except OSError:
+                ours.close()
+                raise
+            self._sockets.add(ours)
+        return ours
+
+
+def not_sent(error: OSError) -> Reply:
+    return (*NOT_SENT[:3], str(error).encode())

@@ -1,0 +1,194 @@
+"""Connections to the compiled front end of the holder; `_host/local_front.pyx` describes the frames.
+
+A thread has a `Channel` to itself while it waits. All tasks of an event loop share one `AsyncChannel`. Neither raises
+an error when the holder ends or time runs out: the reply's code says whether the request may have taken effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+import weakref
+from typing import TYPE_CHECKING, TypeAlias
+
+from tenure._host.local_front import GIVE_UP
+from tenure.coordinator.clock import now_s
+from tenure.coordinator.sharing.descriptors import hang_up
+from tenure.engine.outcome import Code
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["NOT_SENT", "AsyncChannel", "Channel", "Reply"]
+
+Reply: TypeAlias = "tuple[int, int, int, bytes]"  # code, index, term, answer
+
+REQUEST = struct.Struct("=IIQ")
+REPLY = struct.Struct("=IiQQQ")
+NOT_SENT: Reply = (Code.CLOSED, 0, 0, b"")
+LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
+READ_BYTES = 1 << 16
+STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
+GRACE_S = 0.25  # for the reply to GIVE_UP
+
+
+class Frames:
+    """A socket, and what has arrived of the next replies."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self.socket = connection
+        self.broken = False
+        self._input = bytearray()
+        self._tag = 0
+        weakref.finalize(self, connection.close).atexit = False  # only then is it certain that no thread uses it
+
+    def _receive(self) -> None:
+        data = self.socket.recv(READ_BYTES)
+        if not data:
+            raise ConnectionError("the holder has closed the connection")
+        self._input += data
+
+    def _next_reply(self) -> tuple[int, Reply] | None:
+        if len(self._input) < REPLY.size:
+            return None
+        size, code, tag, index, term = REPLY.unpack_from(self._input)
+        end = REPLY.size + size
+        if len(self._input) < end:
+            return None
+        answer = bytes(self._input[REPLY.size : end])
+        del self._input[:end]
+        return tag, (code, index, term, answer)
+
+
+class Channel(Frames):
+    """For one thread at a time."""
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply."""
+        self._tag += 1
+        failure, self.broken = NOT_SENT, True
+        try:
+            self._send(REQUEST.pack(len(request), kind, self._tag) + request, deadline)
+            failure = LOST
+            reply = self._wait(deadline, is_closed)
+            if reply is None:
+                grace = now_s() + GRACE_S
+                self._send(REQUEST.pack(0, GIVE_UP, self._tag), grace)
+                reply = self._wait(grace, lambda: False)
+            self.broken = reply is None
+        except OSError:
+            return failure
+        finally:
+            if self.broken:  # also after Ctrl-C: this gives the request up
+                hang_up(self.socket)
+        return reply or LOST
+
+    def _limit(self, deadline: float) -> bool:
+        """Set the time limit of the next system call. Returns whether any time is left."""
+        limit_s = min(deadline - now_s(), STEP_S)
+        if limit_s > 0 and limit_s != self.socket.gettimeout():
+            self.socket.settimeout(limit_s)
+        return limit_s > 0
+
+    def _send(self, data: bytes | memoryview, deadline: float) -> None:
+        while self._limit(deadline):
+            try:
+                sent = self.socket.send(data, socket.MSG_NOSIGNAL)
+            except TimeoutError:
+                continue
+            if sent == len(data):
+                return
+            data = memoryview(data)[sent:]
+        raise TimeoutError
+
+    def _wait(self, deadline: float, is_closed: Callable[[], bool]) -> Reply | None:
+        while self._limit(deadline):
+            try:
+                self._receive()
+            except TimeoutError:
+                if is_closed():
+                    break
+            if (found := self._next_reply()) is not None:
+                return found[1]
+        return None
+
+
+class AsyncChannel(Frames):
+    """For the tasks of the running event loop."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        connection.setblocking(False)
+        self._loop = asyncio.get_running_loop()
+        self._output = bytearray()
+        self._pending: dict[int, asyncio.Future[Reply]] = {}
+        self._timers: dict[int, asyncio.TimerHandle] = {}
+        self._loop.add_reader(connection.fileno(), self._read)
+
+    async def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply. Cancelling gives the request up."""
+        tag = self._tag = self._tag + 1
+        reply: asyncio.Future[Reply] = self._loop.create_future()
+        self._pending[tag] = reply
+        self._check_later(tag, deadline, is_closed)
+        try:
+            self._send(REQUEST.pack(len(request), kind, tag) + request)
+            return await reply
+        except asyncio.CancelledError:
+            self._send(REQUEST.pack(0, GIVE_UP, tag))
+            raise
+        finally:
+            self._timers.pop(tag).cancel()
+            del self._pending[tag]
+
+    def _check_later(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+        delay_s = min(deadline - now_s(), STEP_S)
+        self._timers[tag] = self._loop.call_later(delay_s, self._check, tag, deadline, is_closed)
+
+    def _check(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+        if now_s() < deadline and not is_closed():
+            self._check_later(tag, deadline, is_closed)
+        else:
+            self._send(REQUEST.pack(0, GIVE_UP, tag))
+            self._timers[tag] = self._loop.call_later(GRACE_S, self._resolve, tag, LOST)
+
+    def _resolve(self, tag: int, reply: Reply) -> None:
+        waiting = self._pending.get(tag)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(reply)
+
+    def _send(self, data: bytes) -> None:
+        was_idle = not self._output
+        self._output += data
+        if was_idle and not self._flush():
+            self._loop.add_writer(self.socket.fileno(), self._write)
+
+    def _write(self) -> None:
+        if self._flush():
+            self._loop.remove_writer(self.socket.fileno())
+
+    def _flush(self) -> bool:
+        """Returns whether nothing is left to send."""
+        try:
+            del self._output[: self.socket.send(self._output, socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            pass
+        except OSError:  # `_read` takes the replies that have arrived, and then meets the end
+            self._output.clear()
+            hang_up(self.socket)
+        return not self._output
+
+    def _read(self) -> None:
+        try:
+            self._receive()
+        except BlockingIOError:
+            return
+        except OSError:
+            self.broken = True
+            self._loop.remove_reader(self.socket.fileno())
+            self._loop.remove_writer(self.socket.fileno())
+            for tag in self._pending:
+                self._resolve(tag, LOST)
+        while (found := self._next_reply()) is not None:
+            self._resolve(*found)

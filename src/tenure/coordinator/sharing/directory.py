@@ -1,0 +1,93 @@
+"""`SharedDirectory`: where the processes of a machine find the holder of a member, or choose one.
+
+The holder has the *claim*, an `flock` on the directory itself, from before it opens the member until after it has
+closed it. Only the process with the claim touches `member.sock`. The data has a lock of its own, which also keeps out
+processes that do not share.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import socket
+from pathlib import Path
+
+from tenure.coordinator.sharing.descriptors import Descriptor, private
+from tenure.engine.roster import make_parents, sync_directory
+from tenure.errors import StorageError
+
+__all__ = ["SharedDirectory"]
+
+SOCKET = "member.sock"
+
+
+class SharedDirectory:
+    """A member's directory, held open.
+
+    Attributes:
+        path: its absolute path, without links.
+        identity: its device and inode.
+    """
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        self.path = Path(os.path.realpath(path))
+        try:
+            if not self.path.exists():
+                make_parents(self.path)
+                self.path.mkdir(0o700, exist_ok=True)
+                sync_directory(self.path.parent)
+            self._handle = Descriptor(os.open(self.path, os.O_PATH | os.O_DIRECTORY))
+        except OSError as error:
+            raise self.unusable(error) from error
+        self.identity = identity_of(self._handle)
+        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # a socket's path ends at 108 bytes
+
+    def unusable(self, error: OSError) -> StorageError:
+        """Return the error to raise for a failed system call."""
+        remedy = "; all processes that share it must run as its owner" if isinstance(error, PermissionError) else ""
+        message = f"cannot share {self.path}: {error.strerror or error}{remedy}"
+        return StorageError(message, path=str(self.path), errno=error.errno)
+
+    def claim(self) -> Descriptor | None:
+        """Take the claim, unless another process has it. It lasts until all copies of the result are closed."""
+        claim = private(lambda: Descriptor(os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)))
+        if identity_of(claim) != self.identity:  # a takeover must not continue with other data
+            raise OSError(errno.ESTALE, "the directory was replaced while the store was open")
+        try:
+            fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return None
+        return claim
+
+    def connect(self) -> socket.socket | None:
+        """Connect to the holder; None if none accepts connections now."""
+        connection = private(lambda: socket.socket(socket.AF_UNIX))
+        connection.setblocking(False)
+        try:
+            connection.connect(str(self._socket))
+        except OSError as error:
+            connection.close()
+            if isinstance(error, FileNotFoundError | ConnectionError | BlockingIOError):
+                return None
+            raise
+        connection.setblocking(True)
+        return connection
+
+    def listen(self, listener: socket.socket) -> None:
+        """Listen on the socket, replacing one that a killed holder has left."""
+        self.remove_socket()
+        listener.bind(str(self._socket))
+        self._socket.chmod(0o600)
+        listener.listen(socket.SOMAXCONN)
+
+    def remove_socket(self) -> None:
+        """Remove the socket's file, if possible."""
+        with contextlib.suppress(OSError):
+            self._socket.unlink()
+
+
+def identity_of(directory: Descriptor) -> tuple[int, int]:
+    found = os.fstat(directory.fileno())
+    return found.st_dev, found.st_ino

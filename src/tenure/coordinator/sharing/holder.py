@@ -1,0 +1,164 @@
+"""`Holder`: runs the member of a shared store, and serves `member.sock`.
+
+Each connection has a thread and carries one request. After `attach` it stays open for as long as both processes use the
+store, so that each notices the other's end. Writes and fences never pass through here.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import select
+import socket
+import threading
+import time
+from typing import TYPE_CHECKING, Any
+
+from tenure._host.local_front import LocalFrontEnd
+from tenure.coordinator.arguments import MemberArguments
+from tenure.coordinator.member_store import open_member
+from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
+from tenure.coordinator.sharing.messages import PROTOCOL, receive, send
+from tenure.engine.protocol import Status
+from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure.coordinator.member_store import Store
+    from tenure.coordinator.sharing.descriptors import Descriptor
+    from tenure.coordinator.sharing.directory import SharedDirectory
+
+__all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
+
+# What attached processes may use of the engine.
+ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
+ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
+ENGINE_CHANGES = {
+    "add_learner",
+    "add_voter",
+    "change_members",
+    "demote",
+    "promote",
+    "remove",
+    "replace",
+    "transfer_leadership",
+}
+
+RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
+RETRY_S = 0.02
+
+
+class Holder:
+    """The member, in the process that has the claim on its directory."""
+
+    def __init__(self, directory: SharedDirectory, claim: Descriptor, arguments: Mapping[str, Any]) -> None:
+        """Open the member, and own `claim`."""
+        self._directory = directory
+        self._arguments = arguments
+        self._pid = os.getpid()
+        self._closing = False
+        self._connections: dict[socket.socket, threading.Thread] = {}
+        with contextlib.ExitStack() as stack:
+            stack.callback(claim.close)
+            self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
+            self._listener = stack.enter_context(private(lambda: socket.socket(socket.AF_UNIX)))
+            self._listener.setblocking(False)
+            self.store = self._open()
+            stack.callback(self.store.close, graceful=False)
+            stack.callback(directory.remove_socket)
+            directory.listen(self._listener)
+            self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
+            self._acceptor.start()
+            self._resources = stack.pop_all()
+
+    def _open(self) -> Store:
+        arguments = MemberArguments.from_plain(self._arguments)
+        deadline = time.monotonic() + RELEASE_S
+        while True:
+            try:
+                return open_member(self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno())])
+            except DirectoryLocked:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(RETRY_S)
+
+    def _accept(self) -> None:
+        arrivals = select.poll()
+        arrivals.register(self._listener, select.POLLIN)
+        while arrivals.poll() and not self._closing and os.getpid() == self._pid:  # a greenlet survives a fork
+            try:
+                self.serve(private(lambda: self._listener.accept()[0]))
+            except OSError:  # out of descriptors
+                time.sleep(RETRY_S)
+
+    def serve(self, connection: socket.socket) -> None:
+        """Serve a connection in a new thread."""
+        connection.setblocking(True)
+        thread = threading.Thread(target=self._serve, args=(connection,), name="tenure-attached", daemon=True)
+        self._connections[connection] = thread
+        try:
+            thread.start()
+        except RuntimeError:  # out of threads: the other process tries again
+            self._forget(connection)
+
+    def _serve(self, connection: socket.socket) -> None:
+        try:
+            with contextlib.suppress(OSError):  # the other process has gone
+                try:
+                    (name, arguments, named), _ = receive(connection)
+                    if name == "attach":
+                        self._welcome(connection)
+                        connection.recv(1)
+                    else:
+                        send(connection, self._answer(name, arguments, named))
+                except TenureError as error:
+                    send(connection, error)
+        finally:
+            self._forget(connection)
+
+    def _welcome(self, connection: socket.socket) -> None:
+        config = self.store.engine.config
+        welcome = {
+            "protocol": PROTOCOL,
+            "pid": self._pid,
+            "arguments": self._arguments,
+            "call_timeout_s": config.call_timeout_s,
+            "shutdown_timeout_s": config.shutdown_timeout_s,
+            "max_unit_bytes": config.options()["max_unit_bytes"],
+            "max_frame_bytes": config.max_frame_bytes,
+        }
+        send(connection, welcome, [self._door.fileno()])
+
+    def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        if name == "state_hash":
+            return self.store.state_hash
+        if name == "date_ms":
+            return self.store.transactions.date_ms()
+        if name in ENGINE_VALUES:
+            return getattr(self.store.engine, name)
+        if name not in ENGINE_QUERIES | ENGINE_CHANGES:
+            raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not know {name}")
+        try:
+            result = getattr(self.store.engine, name)(*arguments, **named)
+        except (TypeError, ValueError, AttributeError) as error:
+            raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
+        return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
+
+    def _forget(self, connection: socket.socket) -> None:
+        self._connections.pop(connection, None)
+        connection.close()
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """End the member, release the claim, and then tell the attached processes, one of which takes over."""
+        self._closing = True
+        hang_up(self._listener)
+        self._acceptor.join()
+        try:
+            with self._resources:
+                self.store.close(graceful=graceful, timeout=timeout)
+        finally:
+            for connection, thread in self._connections.copy().items():
+                hang_up(connection)
+                thread.join()

@@ -1,0 +1,160 @@
+"""The keeper: a process that only holds a member, from the end of its first holder until no process is attached.
+
+A service that recycles its workers thus pauses once, and not with every worker. The process that starts the keeper has
+the claim on the directory. It sends the claim and the member's arguments to the keeper's standard input, a socket, and
+then attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import queue
+import signal
+import socket
+import stat
+import subprocess
+import sys
+import threading
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from tenure.coordinator.sharing.descriptors import fill_standard_streams, private_pair
+from tenure.coordinator.sharing.directory import SharedDirectory
+from tenure.coordinator.sharing.holder import Holder
+from tenure.coordinator.sharing.messages import receive, send
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure.coordinator.sharing.descriptors import Descriptor
+
+__all__ = ["main", "start_keeper"]
+
+SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
+MOST_RECORDS = 1000  # of the log that wait for an attached process to read them
+
+
+def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mapping[str, Any]) -> socket.socket:
+    """Start a keeper and return a connection to it, which ends if it cannot open the member.
+
+    Raises:
+        OSError: no keeper can be started.
+    """
+    if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.startswith("python"):
+        raise OSError(f"{sys.executable!r} is not a Python interpreter")
+    ours, theirs = private_pair()
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
+    try:
+        process = subprocess.Popen(
+            [sys.executable, "-P", "-m", "tenure.keeper", directory.path],
+            stdin=theirs.fileno(),
+            stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
+            stderr=subprocess.DEVNULL,
+            cwd="/",
+            env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
+            start_new_session=True,
+        )
+        theirs.close()
+        with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
+            threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
+        send(ours, arguments, [claim.fileno()])
+    except BaseException:
+        ours.close()
+        theirs.close()
+        raise
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return ours
+
+
+def search_path() -> str:
+    """Where this process finds modules, so that the keeper runs the same tenure."""
+    return os.pathsep.join(map(os.path.abspath, sys.path))
+
+
+class Records(logging.Handler):
+    """Collects the keeper's log records. It drops them rather than block the member."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.waiting: queue.Queue[tuple[str, int, str]] = queue.Queue(MOST_RECORDS)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with contextlib.suppress(queue.Full):
+            self.waiting.put_nowait((record.name, record.levelno, self.format(record)))
+
+
+class Keeper(Holder):
+    """A holder that knows when the last process has left."""
+
+    def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
+        arguments, (claim,) = receive(starter)
+        self._changed = threading.Condition()
+        self._attached = {starter: False}  # whether each has had its welcome, and so can take log records
+        self._deserted = False
+        super().__init__(directory, claim, arguments)
+        self.serve(starter)
+
+    def _welcome(self, connection: socket.socket) -> None:
+        with self._changed:
+            if self._deserted:
+                raise ConnectionError("the keeper is ending")
+            super()._welcome(connection)
+            self._attached[connection] = True
+            self._changed.notify_all()
+
+    def _forget(self, connection: socket.socket) -> None:
+        with self._changed:
+            if self._attached.pop(connection, None) is not None and not self._attached:
+                # Left open until this process exits: the last `close()` returns only when the directory is free.
+                connection.detach()
+                self._deserted = True
+                self._changed.notify_all()
+        super()._forget(connection)
+
+    def run(self, records: Records) -> None:
+        """Serve until no process is attached."""
+        threading.Thread(target=self._forward, args=(records,), name="tenure-log", daemon=True).start()
+        threading.Thread(target=self._await_signals, name="tenure-signals", daemon=True).start()
+        with self._changed:
+            self._changed.wait_for(lambda: self._deserted)
+        self.close()
+
+    def _forward(self, records: Records) -> None:
+        while True:
+            record = records.waiting.get()
+            with contextlib.suppress(OSError):
+                with self._changed:
+                    ready = self._changed.wait_for(lambda: [one for one, ready in self._attached.items() if ready])
+                    copy = ready[0].dup()  # its own thread may close the original meanwhile
+                with copy:
+                    send(copy, record)
+
+    def _await_signals(self) -> None:
+        """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
+        engine = self.store.engine
+        while True:
+            if signal.sigwait(SIGNALS) == signal.SIGTERM:
+                with contextlib.suppress(TenureError):  # it does not lead, or no other member can
+                    if len(engine.configuration().voters) > 1:
+                        engine.transfer_leadership()
+
+
+def main() -> NoReturn:
+    """Run the keeper. Its status is always 0: gunicorn as PID 1 reaps it, and stops on some other statuses."""
+    if len(sys.argv) != 2 or not stat.S_ISSOCK(os.fstat(0).st_mode):
+        sys.exit("tenure starts the keeper by itself. To run a member as a server, use `tenure serve`.")
+    try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+        starter = socket.socket(fileno=os.dup(0))
+        starter.setblocking(True)
+        os.close(0)
+        fill_standard_streams()
+        records = Records()
+        logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records])
+        Keeper(starter, SharedDirectory(sys.argv[1])).run(records)
+    finally:  # after an error the starter opens the member itself, and reports what is wrong
+        os._exit(0)

@@ -1,0 +1,209 @@
+"""`Link`: keeps a process attached to the member of a directory, whichever process holds it.
+
+A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the claim: a process
+that opens the store then holds the member itself, and one that has lost its holder starts the keeper. That happens
+even if no call is waiting, since the group needs its member. All stores of one directory in a process share one link.
+"""
+
+from __future__ import annotations
+
+import atexit
+import logging
+import os
+import socket
+import sys
+import threading
+import time
+from typing import TYPE_CHECKING, Any
+
+from tenure.coordinator import forks
+from tenure.coordinator.sessions import Session
+from tenure.coordinator.sharing.attachment import Attachment
+from tenure.coordinator.sharing.descriptors import close_inherited, hang_up
+from tenure.coordinator.sharing.holder import Holder
+from tenure.coordinator.sharing.keeping import start_keeper
+from tenure.engine.lifecycle import LAST_CALL_S
+from tenure.errors import Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure.coordinator.sharing.descriptors import Descriptor
+    from tenure.coordinator.sharing.directory import SharedDirectory
+
+__all__ = ["Link", "links_of_process"]
+
+logger = logging.getLogger("tenure.sharing")
+
+POLL_S = 0.005  # while another process opens or closes the member
+RETRY_S = 0.5  # after the member could not be opened
+
+
+class Link:
+    """One process's way to a member. Any thread.
+
+    Attributes:
+        attachment: the current one; None between two holders.
+        welcome: that of the latest holder, whose arguments the next one gets; empty before the first.
+        trouble: why the last attempt to attach or to open the member has failed.
+        opening: whether this process is opening the member now.
+    """
+
+    def __init__(self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any]) -> None:
+        self.directory = directory
+        self.pid = os.getpid()
+        self.session = Session()
+        self.attachment: Attachment | None = None
+        self.welcome = welcome
+        self.trouble: Exception | None = None
+        self.opening = False
+        self.closed = False
+        self.users = 0
+        self._arguments = arguments
+        self._holder: Holder | None = None
+        self._connection: socket.socket | None = None
+        self._how_to_close: dict[str, Any] = {}
+        self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
+        self._thread.start()
+
+    def _run(self) -> None:
+        while not self.closed and os.getpid() == self.pid:  # a greenlet survives a fork
+            try:
+                attachment = self._find_holder()
+            except Exception as error:  # noqa: BLE001 - the callers that wait report it
+                self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
+                continue
+            if attachment is None:
+                time.sleep(POLL_S)
+                continue
+            self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
+            attachment.follow()
+            self._release()  # before the channels end, so that accepted writes get their replies
+            self.attachment = None
+            attachment.end()
+        self._release()
+
+    def _note(self, trouble: Exception) -> None:
+        if self.welcome and not self.closed and str(trouble) != str(self.trouble):
+            logger.error("cannot take over the member of %s: %s", self.directory.path, trouble)
+        self.trouble = trouble
+        until = time.monotonic() + RETRY_S
+        while not self.closed and time.monotonic() < until:
+            time.sleep(POLL_S)
+
+    def _find_holder(self) -> Attachment | None:
+        """Attach to the holder, or see to it that there will be one."""
+        if (connection := self.directory.connect()) is not None:
+            return self._attach(connection)
+        if (claim := self.directory.claim()) is None:
+            return None
+        arguments = self.welcome.get("arguments", self._arguments)
+        attachment = self._start_keeper(claim, arguments) if self.welcome else None
+        if attachment is not None or self.closed:
+            claim.close()
+            return attachment
+        self.opening = True
+        try:
+            self._holder = Holder(self.directory, claim, arguments)
+        finally:
+            self.opening = False
+        return None
+
+    def _start_keeper(self, claim: Descriptor, arguments: Mapping[str, Any]) -> Attachment | None:
+        if self.trouble is not None:  # it would fail in the same way
+            return None
+        try:
+            attachment = self._attach(start_keeper(self.directory, claim, arguments))
+        except OSError as error:
+            reason = str(error)
+        else:
+            if attachment is not None or self.closed:
+                return attachment
+            reason = "it has ended"
+        logger.warning("this process takes over %s, since no keeper could be started: %s", self.directory.path, reason)
+        return None
+
+    def _attach(self, connection: socket.socket) -> Attachment | None:
+        self._connection = connection
+        try:
+            attachment = Attachment(connection)
+        except Exception as error:
+            connection.close()
+            if isinstance(error, ConnectionError):
+                return None
+            raise
+        if self.closed:
+            hang_up(connection, socket.SHUT_WR)
+        return attachment
+
+    def _release(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        if self.closed and self._holder is not None and os.getpid() == self.pid:
+            holder, self._holder = self._holder, None
+            try:
+                holder.close(**self._how_to_close)
+            except Timeout:
+                logger.exception("the member of %s has not stopped", self.directory.path)
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """Detach, and end the member if this process holds it. The last process also waits for the keeper's end."""
+        self._how_to_close = {"graceful": graceful, "timeout": timeout}
+        self.closed = True
+        if self._connection is not None:
+            hang_up(self._connection, socket.SHUT_WR)
+        self._thread.join(self.welcome.get("shutdown_timeout_s", 0) + LAST_CALL_S)
+        if self._connection is not None:  # a stopped holder does not answer
+            hang_up(self._connection)
+        self._thread.join()
+
+
+class Links:
+    """The links of one process, by directory."""
+
+    def __init__(self) -> None:
+        self.pid = os.getpid()
+        self.lock = threading.RLock()
+        self._links: dict[tuple[int, int], Link] = {}
+        atexit.register(self._close_all)
+        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+            from multiprocessing.util import Finalize
+
+            Finalize(None, self._close_unless_busy, exitpriority=-100)  # its forked children skip `atexit`
+
+    def acquire(self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any]) -> Link:
+        """Return the link of a directory, for one more store."""
+        with self.lock:
+            link = self._links.get(directory.identity)
+            if link is None or link.closed:
+                link = self._links[directory.identity] = Link(directory, arguments, welcome)
+            link.users += 1
+            return link
+
+    def release(self, link: Link) -> bool:
+        """Count one store less. Returns whether it was the last one, which must close the link."""
+        with self.lock:
+            link.users -= 1
+            if link.users == 0 and self._links.get(link.directory.identity) is link:
+                del self._links[link.directory.identity]
+            return link.users == 0
+
+    def _close_unless_busy(self) -> None:
+        if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+            self._close_all()
+
+    def _close_all(self) -> None:
+        if os.getpid() == self.pid:
+            for link in list(self._links.values()):
+                link.close()
+
+
+links = forks.PerProcess(Links)
+
+
+def links_of_process() -> Links:
+    """Return this process's links."""
+    if links.get().pid != os.getpid():  # forked by code that does not run Python's fork handlers
+        close_inherited()
+        forks.begin_anew()
+    return links.get()

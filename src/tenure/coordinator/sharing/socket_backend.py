@@ -1,0 +1,274 @@
+"""`SocketBackend`: the store of an attached process, entirely over sockets.
+
+A write has a number by which the store recognises a repetition. So when the holder ends, a call sends its request again
+to the next one, until it has an outcome or its time is up. Reads are commands that the leader evaluates; they serve a
+process that cannot read the member's memory (rule A10).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import os
+import time
+from typing import TYPE_CHECKING, Any
+
+from tenure._host.local_front import CALL, FENCE
+from tenure.config import refuse
+from tenure.coordinator.clock import now_s
+from tenure.coordinator.command_reads import CommandReads
+from tenure.coordinator.commands import outcome
+from tenure.coordinator.encoding import encode, locks
+from tenure.coordinator.sessions import REPEATED_S
+from tenure.coordinator.sharing.channels import NOT_SENT
+from tenure.coordinator.sharing.link import POLL_S, links_of_process
+from tenure.coordinator.sharing.messages import receive, send
+from tenure.engine.outcome import OK, Call, Code, Outcomes, given_up, is_transient, timed_out
+from tenure.engine.protocol import ProposalResult
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator, Sequence
+
+    from tenure.coordinator.arguments import MemberArguments
+    from tenure.coordinator.backend import HeldState
+    from tenure.coordinator.sharing.attachment import Attachment
+    from tenure.coordinator.sharing.directory import SharedDirectory
+    from tenure.coordinator.sharing.link import Link
+    from tenure.coordinator.watching import Change, Place
+
+__all__ = ["SocketBackend"]
+
+OPEN_S = 120.0  # for another process to load the member's data
+ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
+LONGEST_S = 1e6  # that a socket accepts as its time limit
+ANY_FATE = "it may take effect now, later or never"
+TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
+
+
+class SocketBackend(CommandReads):
+    """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
+
+    def __init__(self, directory: SharedDirectory, arguments: MemberArguments) -> None:
+        self._closed = False
+        self._link = link = links_of_process().acquire(directory, arguments.plain(), {})
+        try:
+            deadline = now_s() + OPEN_S
+            while link.attachment is None:
+                if (trouble := link.trouble) is not None:
+                    raise trouble
+                if link.opening:
+                    deadline = now_s() + OPEN_S
+                if now_s() > deadline:
+                    raise Timeout(f"the process that holds the member of {directory.path} does not answer")
+                time.sleep(POLL_S)
+            arguments.check_against(link.welcome["arguments"], link.welcome["pid"])
+        except BaseException:
+            self.close()
+            raise
+
+    def link(self) -> Link:
+        """Return this process's link. Raises `Closed`."""
+        self.check()
+        if self._link.pid != os.getpid():
+            links = links_of_process()
+            with links.lock:
+                if self._link.pid != links.pid:
+                    self._link = links.acquire(self._link.directory, {}, self._link.welcome)
+        return self._link
+
+    def attachment(self, timeout_s: float | None) -> Attachment:
+        """Return the current attachment; during a takeover, wait for the next one."""
+        attempts = Attempts(self, Call.READ, b"", timeout_s)
+        while (attachment := attempts.link.attachment) is None:
+            time.sleep(attempts.failed(Code.CLOSED))
+        return attachment
+
+    def is_closed(self) -> bool:
+        """Whether the store was closed, by its owner or at the exit of the process."""
+        return self._closed or self._link.closed
+
+    def check(self) -> None:
+        """See `Backend`."""
+        if self._closed or self._link.closed:
+            raise Closed("the store is closed")
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `SharedStore.close`."""
+        if timeout is not None and math.isnan(timeout):
+            raise refuse("timeout", "is not a number")
+        links = links_of_process()
+        with links.lock:
+            was_closed, self._closed = self._closed, True
+            is_last = not was_closed and self._link.pid == links.pid and links.release(self._link)
+        if is_last:
+            self._link.close(graceful=graceful, timeout=timeout)
+
+    def _repeatable(self, request: bytes) -> contextlib.AbstractContextManager[bytes]:
+        """A lock's request needs no number: a repetition finds the same holder."""
+        return contextlib.nullcontext(request) if locks.kind_of(request) else self.link().session.numbered(request)
+
+    # ---------------------------------------------------------------------------------------------------------- threads
+
+    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
+        """See `Backend`."""
+        with self._repeatable(request) as repeatable:
+            return Attempts(self, Call.WRITE, repeatable, timeout).run()
+
+    def fence(self, timeout_s: float | None) -> int:
+        """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
+        return Attempts(self, Call.READ, b"", timeout_s).run().index
+
+    def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `CommandReads`."""
+        return outcome(Attempts(self, Call.READ, encode(words), timeout_s).run())
+
+    # ---------------------------------------------------------------------------------------------------------- asyncio
+
+    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
+        """See `Backend`."""
+        with self._repeatable(request) as repeatable:
+            return await Attempts(self, Call.WRITE, repeatable, timeout_s).run_for_asyncio()
+
+    async def fence_for_asyncio(self, timeout_s: float | None) -> int:
+        """See `fence`."""
+        return (await Attempts(self, Call.READ, b"", timeout_s).run_for_asyncio()).index
+
+    async def read_for_asyncio(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `CommandReads`."""
+        return outcome(await Attempts(self, Call.READ, encode(words), timeout_s).run_for_asyncio())
+
+    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
+        """See `Backend`. Each read of the state blocks the event loop for a round trip."""
+        await self.fence_for_asyncio(timeout_s)
+        return self.hold(timeout_s, database)
+
+    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+        """Refused: the journal is in the member's memory."""
+        raise InvalidArgument("watching needs the member's memory", field="watch")
+
+    def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
+        """See `changes`."""
+        raise InvalidArgument("watching needs the member's memory", field="watch")
+
+    # ------------------------------------------------------------------------------------------- calls of the holder
+
+    def state_hash(self) -> int:
+        """See `Backend`."""
+        return int(self.ask_holder("state_hash"))
+
+    def date_ms(self) -> int:
+        """See `Backend`."""
+        return int(self.ask_holder("date_ms"))
+
+    def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
+        """Return the answer of `Holder` to a call."""
+        attempts = Attempts(self, Call.READ, b"", named.get("timeout"))
+        while True:
+            try:
+                return ask_once(attempts.link, (name, arguments, named), attempts.deadline - now_s())
+            except Closed:
+                pass
+            except OSError as error:
+                if not repeatable:
+                    raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
+            time.sleep(attempts.failed(Code.CLOSED))
+
+
+def ask_once(link: Link, call: object, timeout_s: float) -> Any:
+    connection = link.directory.connect()
+    if connection is None:
+        raise Closed("no process holds the member")
+    with connection:
+        connection.settimeout(min(max(0.0, timeout_s), LONGEST_S) + ANSWER_S)
+        send(connection, call)
+        answer, _ = receive(connection)
+    if isinstance(answer, TenureError):
+        raise answer
+    return answer
+
+
+class Attempts:
+    """One call, which is sent until it has an outcome. An empty request is a fence."""
+
+    __slots__ = ("_backend", "_begun", "_call", "_in_doubt", "_request", "deadline", "link")
+
+    def __init__(self, backend: SocketBackend, call: Call, request: bytes, timeout_s: float | None) -> None:
+        self.link = link = backend.link()
+        self._backend = backend
+        self._call = call
+        self._request = request
+        self._in_doubt = False  # an earlier attempt may have taken effect, whatever later ones are told
+        self._begun = now_s()
+        limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
+        if not limit_s > 0:
+            raise refuse("timeout", "is not a number") if math.isnan(limit_s) else given_up(call)
+        if len(request) > link.welcome["max_frame_bytes"]:
+            raise self._error(Code.TOO_LARGE, b"")
+        self.deadline = self._begun + limit_s
+
+    def run(self) -> ProposalResult:
+        kind = CALL if self._request else FENCE
+        while True:
+            attachment = self.link.attachment
+            reply = (
+                NOT_SENT
+                if attachment is None
+                else attachment.ask(kind, self._request, self.deadline, self._backend.is_closed)
+            )
+            code, index, term, answer = reply
+            if code == OK:
+                return ProposalResult(index, term, answer)
+            time.sleep(self.failed(code, answer))
+
+    async def run_for_asyncio(self) -> ProposalResult:
+        kind = CALL if self._request else FENCE
+        while True:
+            attachment = self.link.attachment
+            reply = (
+                NOT_SENT
+                if attachment is None
+                else await attachment.ask_for_asyncio(kind, self._request, self.deadline, self._backend.is_closed)
+            )
+            code, index, term, answer = reply
+            if code == OK:
+                return ProposalResult(index, term, answer)
+            await asyncio.sleep(self.failed(code, answer))
+
+    def failed(self, code: int, answer: bytes = b"") -> float:
+        """Return how long to wait before the next attempt, or raise the call's error."""
+        if code == Code.UNKNOWN and self._call is Call.WRITE:
+            self._in_doubt = True
+            if not locks.kind_of(self._request):
+                self.deadline = min(self.deadline, self._begun + REPEATED_S)
+        now = now_s()
+        if code not in TRY_AGAIN and not is_transient(code):
+            error = self._error(code, answer)
+        elif self._backend.is_closed():
+            error = Closed("the store is closed")
+        elif now >= self.deadline:
+            error = timed_out(self._call) if self._in_doubt else given_up(self._call, self._obstacle(answer))
+        else:
+            return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
+        if self._in_doubt and not isinstance(error, OutcomeUnknown):
+            raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_FATE}") from error
+        raise error
+
+    def _obstacle(self, reason: bytes) -> str:
+        if self.link.trouble is not None:
+            return f"; no process can open the member: {self.link.trouble}"
+        if self.link.attachment is None:
+            return "; the member is moving to another process"
+        if reason:
+            return f"; this process cannot connect to the member: {reason.decode()}"
+        return f"; the member has no leader, or process {self.link.welcome['pid']}, which holds it, is stopped"
+
+    def _error(self, code: int, answer: bytes) -> TenureError:
+        failure, gauges = None, {}
+        if code == Code.FAILED:
+            with contextlib.suppress(OSError, TenureError):
+                status = ask_once(self.link, ("status", (), {}), 0)
+                failure, gauges = status.failure, status.counters
+        outcomes = Outcomes({}, self.link.welcome["max_unit_bytes"], lambda: failure, lambda: gauges)
+        return outcomes.error(self._call, code, size_bytes=len(self._request), value=answer or None)

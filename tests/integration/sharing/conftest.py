@@ -1,0 +1,43 @@
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from tests.integration.sharing.workers import Worker, keepers, until
+
+import tenure
+
+
+@pytest.fixture
+def directory(tmp_path):
+    """Its path is too long for the address of a socket."""
+    yield tmp_path / ("deep" * 30) / "data"
+    until(lambda: not keepers(tmp_path))
+
+
+@pytest.fixture
+def worker(directory):
+    """Starts a worker; all are killed after the test."""
+    with contextlib.ExitStack() as stack:
+
+        def start(launcher=()):
+            one = stack.enter_context(Worker(directory, launcher))
+            stack.callback(one.kill)
+            return one
+
+        yield start
+
+
+@pytest.fixture
+def holder(worker):
+    """A process that holds the member."""
+    one = worker()
+    assert one.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))") is None
+    return one
+
+
+@pytest.fixture
+def store(holder, directory):
+    """The test's own store, attached to `holder`."""
+    with tenure.open(directory, shared=True) as attached:
+        yield attached

@@ -1,0 +1,208 @@
+"""`tenure.open(..., shared=True)` gives every process the same store."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import pickle
+import signal
+import socket
+import stat
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import OPEN, until
+
+import tenure
+from tenure.coordinator.sharing import channels, messages
+from tenure.coordinator.store import free_addresses
+from tenure.engine import State
+from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
+
+pytestmark = pytest.mark.timeout(120)
+
+
+def add_one(transaction):
+    transaction["n"] = b"%d" % (int(transaction.get("n") or 0) + 1)
+
+
+def test_an_attached_process_has_the_calls_of_a_store(holder, store):
+    assert isinstance(store, tenure.Store)
+    assert store.holder_pid == holder.pid
+    large = os.urandom(3 << 20)
+    store.set_many({"a": b"1", "b": large})
+    store.set("c", b"3", ex=1000)
+    assert holder.do("store['a']") == b"1"
+    assert store.get_many(["b", "none"]) == [large, None]
+    assert (store.ttl("a"), store.ttl("none"), len(store)) == (math.inf, None, 3)
+    assert [key for key, _ in store.items(reverse=True)] == [b"c", b"b", b"a"]
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(store.run, [add_one] * 20))
+    assert store["n"] == b"20"
+    with store.lock("job", ttl=100):
+        assert holder.do("with store.lock('job', timeout=0): pass").startswith("Timeout")
+    assert holder.do("with store.lock('job', timeout=0): pass") is None
+    with pytest.raises(InvalidArgument, match="number"):
+        store.increment("b")
+    with pytest.raises(TooLarge):
+        store["huge"] = bytes(41 << 20)
+    assert store.engine.status().state is State.LEADER
+    assert store.engine.configuration().voters == (1,)
+    with pytest.raises(InvalidArgument):
+        store.engine.transfer_leadership(7)
+    store.close()
+    with pytest.raises(Closed):
+        store.get("a")
+
+
+def test_tasks_share_one_connection_and_a_cancelled_one_leaves_the_queue_of_a_lock(store):
+    async def take():
+        async with store.aio.lock("job", ttl=100, timeout=30):
+            pass
+
+    async def use(key):
+        counts = await asyncio.gather(*(store.aio.increment(key) for _ in range(500)))
+        assert sorted(counts) == list(range(1, 501))
+        await store.aio.set("large", bytes(3 << 20))
+        assert await store.aio.get("large") == bytes(3 << 20)
+        async with store.aio.transaction() as transaction:
+            add_one(transaction)
+        async with store.aio.lock("job", ttl=100):
+            waiting = asyncio.create_task(take())
+            await asyncio.gather(store.aio.increment(key))  # follows the lock's request on the connection
+            waiting.cancel()
+            await asyncio.wait([waiting])
+        await take()
+
+    asyncio.run(use("first loop"))
+    asyncio.run(use("second loop"))
+    assert store["n"] == b"2"
+
+
+def test_processes_that_start_together_agree_on_one_holder(worker, directory):
+    workers = [worker() for _ in range(3)]
+    assert [one.do("tenure.open.__name__") for one in workers] == ["open"] * 3
+    for one in workers:
+        one.order(OPEN)
+    (holder,) = {one.answer() for one in workers}
+    assert holder in {one.pid for one in workers}
+    assert stat.S_IMODE((directory / "member.sock").stat().st_mode) == 0o600
+
+
+def test_writes_do_not_need_the_holders_interpreter(holder, store):
+    holder.order("import ctypes; libc = ctypes.PyDLL(None); libc.write(1, b'1\\n', 2); libc.pause()")  # keeps the GIL
+    assert holder.answer() == 1
+    assert [store.increment("n") for _ in range(50)] == list(range(1, 51))
+    holder.kill()
+
+
+def test_contradicting_arguments_are_refused_by_name(directory):
+    given = {"cluster": "shop", "member_id": 2, "members": free_addresses([2]), "redis_password": "sesame"}
+    others = {
+        "cluster": "bank",
+        "member_id": 1,
+        "members": {2: "127.0.0.1:1"},
+        "redis": "127.0.0.1:0",
+        "redis_password": "barley",
+        "config": tenure.Config(snapshot_every=5),
+    }
+    with tenure.open(directory, shared=True, **given) as store:
+        for name, value in others.items():
+            with pytest.raises(InvalidArgument, match=f"^{name}: .*process {os.getpid()}") as refused:
+                tenure.open(directory, shared=True, **{name: value})
+            assert "sesame" not in str(refused.value)
+        assert "snapshot_every is 5" in str(refused.value)
+        for agreeing in ({}, given, {"config": tenure.Config()}):
+            with tenure.open(directory, shared=True, **agreeing) as again:
+                again.increment("n")
+        with pickle.loads(pickle.dumps(store)) as copy:
+            assert (copy["n"], copy.engine.cluster) == (b"3", "shop")
+    assert not (directory / "member.sock").exists()
+
+
+@pytest.mark.parametrize("shared", [True, False])
+def test_both_sides_must_share(directory, shared):
+    with tenure.open(directory, shared=shared), pytest.raises(DirectoryLocked, match="shared=True"):
+        tenure.open(directory, shared=not shared)
+
+
+def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(StorageError, match="Not a directory"):
+        tenure.open(tmp_path / "file", shared=True)
+    with pytest.raises(InvalidArgument, match="member id"):
+        tenure.open(directory, shared=True, member_id=0)
+    with tenure.open(directory, shared=True) as store:
+        assert store.increment("n") == 1
+
+
+def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, monkeypatch):
+    monkeypatch.setattr(channels, "GRACE_S", 30)
+    group = {"cluster": "shop", "members": free_addresses([1, 2])}
+    with tenure.open(directory, shared=True, **group) as store:
+        with pytest.raises(Timeout, match="never will be"):
+            store.increment("n", timeout=0.1)
+        with pytest.raises(Timeout, match="never will be"):
+            asyncio.run(store.aio.increment("n", timeout=0.1))
+        with tenure.open(tmp_path / "second", shared=True, member_id=2, **group) as second:
+            assert store.increment("n", timeout=40) == 1
+            assert second.increment("n", timeout=40) == 2
+            assert store.get("n", timeout=40) == second.get("n", timeout=40) == b"2"
+
+
+def test_a_write_to_a_stopped_holder_has_an_unknown_outcome(holder, store):
+    store["a"] = b"1"
+    holder.send_signal(signal.SIGSTOP)
+    os.waitpid(holder.pid, os.WUNTRACED)
+    with pytest.raises(OutcomeUnknown):
+        store.increment("n", timeout=0.5)
+    with pytest.raises(OutcomeUnknown):
+        asyncio.run(store.aio.increment("n", timeout=0.5))
+    holder.send_signal(signal.SIGCONT)
+    assert store.increment("other", 7) == 7  # not the late reply to an earlier call
+
+
+def test_a3_forked_children_attach_by_themselves(holder, store):
+    statuses = holder.do("""
+store.increment("n")
+children = []
+for _ in range(3):
+    children.append(os.fork())
+    if children[-1] == 0:
+        counts = {store.increment("n") for _ in range(30)} | {asyncio.run(store.aio.increment("n"))}
+        store.close()
+        os._exit(len(counts))
+[os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) for child in children]
+""")
+    assert statuses == [31] * 3
+    assert holder.do("store.increment('n')") == 95
+    assert store.holder_pid == holder.pid
+
+
+def test_attaching_again_and_again_leaves_no_descriptors(holder, directory):
+    def sockets(pid):
+        return sum(one.is_socket() for one in Path(f"/proc/{pid}/fd").iterdir())
+
+    before = {pid: sockets(pid) for pid in (holder.pid, os.getpid())}
+    for _ in range(10):
+        with tenure.open(directory, shared=True) as store:
+            store.increment("n")
+    until(lambda: all(sockets(pid) <= count for pid, count in before.items()))
+
+
+def test_a_malformed_frame_ends_only_its_connection(store):
+    for kind in (0, 1, 99):  # a call without a request is malformed, too
+        with store._backend.attachment(None)._connect() as connection:
+            connection.sendall(channels.REQUEST.pack(0, kind, 1))
+            assert connection.recv(1) == b""
+    assert store.increment("n") == 1
+
+
+def test_a_message_carries_only_known_types():
+    sender, receiver = socket.socketpair()
+    with sender, receiver:
+        messages.send(sender, Path("data"))
+        with pytest.raises(InvalidArgument, match="built-in type"):
+            messages.receive(receiver)

@@ -1,0 +1,169 @@
+"""When the holder ends, the keeper takes over. Calls lose nothing, and nothing is left behind."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import OPEN, keepers, until
+
+import tenure
+from tenure.coordinator.store import free_addresses
+from tenure.errors import Timeout
+
+pytestmark = pytest.mark.timeout(120)
+
+AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
+
+
+def next_holder(store, former):
+    until(lambda: store.holder_pid != former)
+    return store.holder_pid
+
+
+@pytest.mark.parametrize("end", ["kill", "finish"])
+def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, directory, end):
+    counts, over = [], threading.Event()
+
+    def count():
+        while not over.is_set():
+            counts.append(store.increment("n"))
+
+    async def count_in_tasks():
+        while not over.is_set():
+            counts.extend(await asyncio.gather(*(store.aio.increment("n") for _ in range(20))))
+
+    def progress():
+        goal = len(counts) + 100
+        until(lambda: len(counts) > goal)
+
+    with store.lock("job", ttl=100) as lock, ThreadPoolExecutor(3) as threads:
+        running = [threads.submit(count), threads.submit(count), threads.submit(asyncio.run, count_in_tasks())]
+        try:
+            progress()
+            getattr(holder, end)()
+            keeper = next_holder(store, holder.pid)
+            assert keepers(directory) == [keeper]
+            progress()
+            os.kill(keeper, signal.SIGKILL)
+            next_holder(store, keeper)
+            progress()
+        finally:
+            over.set()
+        for one in running:
+            one.result()
+        assert not lock.lost.is_set()
+    assert sorted(counts) == list(range(1, len(counts) + 1))
+    store.close()
+    until(lambda: not keepers(directory))
+    assert not (directory / "member.sock").exists()
+    with tenure.open(directory) as alone:
+        assert int(alone["n"]) == len(counts)
+
+
+def test_a3_an_idle_child_does_not_hide_the_end_of_the_holder(holder, store):
+    store.increment("n")
+    child = holder.do("os.fork() or time.sleep(100) or os._exit(0)")
+    try:
+        holder.kill()
+        holder.wait()
+        assert store.increment("n") == 2
+    finally:
+        os.kill(child, signal.SIGKILL)
+
+
+def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_arguments(worker, directory):
+    first, second = worker(), worker()
+    first.do("store = tenure.open(directory, shared=True, cluster='shop', redis='127.0.0.1:0', redis_password='x')")
+    assert second.do("os.closerange(0, 3); " + OPEN) == first.pid
+    assert first.finish() == 0
+    assert second.do("store.increment('n', timeout=40)") == 1
+    with tenure.open(directory, shared=True, cluster="shop") as store:
+        (keeper,) = keepers(directory)
+        assert {str(Path(f"/proc/{keeper}/fd/{number}").readlink()) for number in range(3)} == {os.devnull}
+        second.terminate()
+        os.kill(keeper, signal.SIGTERM)
+        assert second.stdout.read() == ""
+        with tenure.connect(store.engine.redis_address, password="x") as client:
+            assert client.increment("n") == 2
+        assert store.holder_pid == keeper
+
+
+def test_the_keeper_logs_through_an_attached_process(worker, directory, caplog):
+    first = worker()
+    first.do("store = tenure.open(directory, shared=True, config=tenure.Config(fsync='never'))")
+    with tenure.open(directory, shared=True):
+        first.kill()
+        until(lambda: 'fsync="never"' in caplog.text)
+        assert keepers(directory)
+
+
+def test_sigterm_to_all_processes_leaves_nothing(holder, worker, directory):
+    other = worker()
+    other.do(OPEN)
+    holder.terminate()
+    (keeper,) = until(lambda: keepers(directory))  # it is probably still starting
+    os.kill(keeper, signal.SIGTERM)
+    assert other.do("store.increment('n'), store.holder_pid") == (1, keeper)
+    os.kill(keeper, signal.SIGTERM)
+    other.terminate()
+    until(lambda: not keepers(directory))
+    assert not (directory / "member.sock").exists()
+
+
+@pytest.mark.long
+def test_on_sigterm_the_keeper_hands_leadership_over(worker, directory, tmp_path):
+    group = {"cluster": "shop", "members": free_addresses([1, 2])}
+    first = worker()
+    first.do(f"store = tenure.open(directory, shared=True, **{group})")
+    with tenure.open(directory, shared=True) as store, tenure.open(tmp_path / "two", member_id=2, **group) as peer:
+        first.finish()
+        store.increment("n", timeout=40)
+        if store.engine.leader == 2:
+            peer.engine.transfer_leadership(1)
+        os.kill(store.holder_pid, signal.SIGTERM)
+        until(lambda: peer.engine.leader == 2)
+        assert store.increment("n") == 2
+
+
+@pytest.mark.parametrize("name", ["uwsgi", "python-that-fails"])
+def test_without_a_keeper_the_process_takes_over_itself(holder, store, monkeypatch, tmp_path, name):
+    (tmp_path / name).symlink_to(shutil.which("false"))
+    monkeypatch.setattr(sys, "executable", str(tmp_path / name))
+    store.increment("n")
+    holder.kill()
+    assert next_holder(store, holder.pid) == os.getpid()
+    assert store.increment("n") == 2
+
+
+def test_a_takeover_never_continues_with_another_directory(holder, store, directory, caplog):
+    store.increment("n")
+    moved = directory.rename(directory.with_name("moved"))
+    directory.mkdir()
+    holder.kill()
+    until(lambda: "was replaced" in caplog.text)
+    with pytest.raises(Timeout, match="was replaced"):
+        store.increment("n", timeout=0.05)
+    moved.rename(directory)
+    assert store.increment("n") == 2
+
+
+def test_as_pid_1_no_process_is_left_not_even_a_zombie(holder, worker, directory):
+    if not shutil.which("unshare") or subprocess.run([*AS_PID_1, "true"], check=False, capture_output=True).returncode:
+        pytest.skip("this user cannot make a PID namespace")
+    init = worker(AS_PID_1)
+    assert init.do(OPEN + "; os.getpid()") == 1
+    holder.finish()
+    assert init.do("store.increment('n')") == 1
+    (keeper,) = keepers(directory)
+    init.do("store.close()")
+    until(lambda: not Path(f"/proc/{keeper}").exists())
+    assert init.finish() == 0

@@ -1,0 +1,68 @@
+"""Processes that run the Python statements that a test sends them."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+PROGRAM = """
+import ast, asyncio, os, signal, sys, threading, time, warnings
+import tenure
+
+warnings.simplefilter("ignore", DeprecationWarning)  # of forks beside threads
+directory = sys.argv[1]
+orders, answers = open(os.dup(0)), open(os.dup(1), "w")
+for line in orders:
+    tree = ast.parse(ast.literal_eval(line))
+    last = tree.body.pop().value if isinstance(tree.body[-1], ast.Expr) else None
+    try:
+        exec(compile(tree, "order", "exec"))
+        answer = last and eval(ast.unparse(last))
+    except tenure.TenureError as error:
+        answer = f"{type(error).__name__}: {error}"
+    print(repr(answer), file=answers, flush=True)
+"""
+OPEN = "store = tenure.open(directory, shared=True); store.holder_pid"
+
+
+class Worker(subprocess.Popen):
+    def __init__(self, directory, launcher=()):
+        command = [*launcher, sys.executable, "-c", PROGRAM, directory]
+        super().__init__(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def order(self, code):
+        print(repr(code), file=self.stdin, flush=True)
+
+    def answer(self):
+        """The value of the order's last expression, or its error as text."""
+        return ast.literal_eval(self.stdout.readline())
+
+    def do(self, code):
+        self.order(code)
+        return self.answer()
+
+    def finish(self):
+        self.stdin.close()
+        return self.wait()
+
+
+def keepers(directory):
+    """The ids of the keepers of a directory, or of directories below it."""
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if b"tenure.keeper\0" + bytes(directory) in (process / "cmdline").read_bytes():
+                found.append(int(process.name))
+    return found
+
+
+def until(condition, limit_s=40):
+    deadline = time.monotonic() + limit_s
+    while not (found := condition()):
+        assert time.monotonic() < deadline, "the condition was never met"
+        time.sleep(0.02)
+    return found
