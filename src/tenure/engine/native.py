@@ -309,7 +309,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     @property
     def certificate_expiries(self) -> Mapping[str, float]:
         """When the certificates of this member expire, by file, in seconds of Unix time."""
-        return MappingProxyType(self._credentials.expiries)
+        return dict(self._credentials.expiries)
 
     def name_commands(self) -> None:
         """Have notices name commands of `tenure` as remedies, not calls: there is an endpoint for them."""
