@@ -33,6 +33,9 @@ cdef struct Evaluation:
     void (*limit)(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil
     # On any member: the group's time is this machine's lease clock and so many nanoseconds.
     void (*clock)(void* self, int64_t ahead_ns) noexcept nogil
+    # On any member: the state holds everything that was committed before the lease clock showed `fresh_ns` (0: unknown), and
+    # that clock advances by at least `slowest_rate` seconds a second. See _raft/freshness.pyx.
+    void (*fresh)(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil
     # Of the committed state: the time that it has reached, and the offset of the date.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
     # As leader, about once a second: what the voters' wall clocks say. The machine moves the date when that differs for long.

@@ -382,7 +382,7 @@ cdef void* loop_body(void* argument) noexcept nogil:
     cdef uint32_t stopping
     cdef size_t i
     pace.next_tick_ns = clock_monotonic_ns() + host.config.tick_ns
-    pace.more = False
+    pace.more = True    # the recovered log waits to be applied
     while True:
         one_pass(host, &pace)
         # acquire: pairs with the release in host_stop

@@ -34,6 +34,7 @@ from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, t
 from tenure._host.waiter cimport Caller, caller_answer
 from tenure._net.transport cimport transport_send
 from tenure._raft.conf_change cimport conf_change_decode
+from tenure._raft.freshness cimport freshness_note
 from tenure._raft.lease_rule cimport lease_close_dependents
 from tenure._raft.raft cimport (
     raft_appended,
@@ -421,6 +422,7 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
         if ready.reads.data[i].code == OK:
             read.confirmed = True
             read.index = ready.reads.data[i].index
+            freshness_note(m.raft, read.began_ns, read.index)
         else:
             read.code = ready.reads.data[i].code
             refused = True

@@ -21,7 +21,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SCALARS_BYTES = 160
-    MORE_FIELDS_BYTES = 16          # those that this build knows
+    MORE_FIELDS_BYTES = 40          # those that this build knows
     MOST_FIELDS_BYTES = 4096        # a later build may have more, within reason
     TO_VOTER = 128
     ENTRY_HEADER_BYTES = 24
@@ -101,6 +101,9 @@ cdef char* message_encode(const Message* message, uint16_t version, char* into) 
         wire_put32(into + SCALARS_BYTES, MORE_FIELDS_BYTES)
         wire_put64(into + SCALARS_BYTES + 4, <uint64_t>message.time_ns)
         wire_put64(into + SCALARS_BYTES + 12, <uint64_t>message.wall_ns)
+        wire_put64(into + SCALARS_BYTES + 20, message.instance)
+        wire_put64(into + SCALARS_BYTES + 28, <uint64_t>message.fresh_ns)
+        wire_put64(into + SCALARS_BYTES + 36, message.fresh_index)
     for i in range(message.entries.size):
         entry = &message.entries.data[i]
         payload_bytes = entry_bytes(entry)
@@ -216,6 +219,10 @@ cdef const char* get_more_fields(const char* at, const char* end, Message* into)
         into.time_ns = <int64_t>wire_get64(at)
     if size >= 16:
         into.wall_ns = <int64_t>wire_get64(at + 8)
+    if size >= 40:      # these three only make sense together
+        into.instance = wire_get64(at + 16)
+        into.fresh_ns = <int64_t>wire_get64(at + 24)
+        into.fresh_index = wire_get64(at + 32)
     return at + size
 
 

@@ -32,7 +32,7 @@ from tenure._raft.types cimport (
 
 
 cdef void identify(Raft* r, Message* message) noexcept nogil:
-    """Whose group it is, and what this member remembers of the receiver (lease rules 9 to 11).
+    """Whose group it is, and what this member remembers of the receiver (lease rules 9 to 12).
 
     A leader goes by what it was told in this term: nothing of that can have been overwritten since.
     """
@@ -42,6 +42,9 @@ cdef void identify(Raft* r, Message* message) noexcept nogil:
         return
     if message.type == MSG_APP or message.type == MSG_HEARTBEAT or message.type == MSG_SNAP:
         message.to_voter = not p.is_learner
+        message.instance = p.instance
+        message.fresh_ns = p.fresh_ns
+        message.fresh_index = p.fresh_index
         if p.match != 0 and log_term(&r.log, p.match, &message.word_term):
             message.word_index = p.match
     elif message.type >= MSG_PRE_VOTE and message.type <= MSG_VOTE_RESP:
@@ -85,6 +88,7 @@ cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) no
         reply.stamp_ns = request.stamp_ns
         if request.stamp_ns != 0:
             reply.peer_clock_ns = r.now_ns
+            reply.instance = r.config.nonce
     return reply
 
 

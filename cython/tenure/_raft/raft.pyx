@@ -27,6 +27,7 @@ from tenure._raft.election cimport (
     step_down,
     vote_is_forbidden,
 )
+from tenure._raft.freshness cimport freshness_confirm, freshness_on_applied, freshness_on_leader_message
 from tenure._raft.group_time cimport time_heard, wall_heard
 from tenure._raft.guards cimport GUARD_ACKNOWLEDGEMENT, GUARD_OWN_FIELD, GUARD_TRANSFER_CLEARS, guard_on
 from tenure._raft.lease_rule cimport (
@@ -72,6 +73,7 @@ from tenure._raft.state cimport (
 )
 from tenure._raft.types cimport (
     CANDIDATE,
+    ENTRY_FOUNDING,
     ENTRY_HOST,
     ENTRY_NORMAL,
     ERR_BAD_TARGET,
@@ -361,6 +363,7 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         r.campaign_at_ns = 0
         r.lead = m.from_
         time_heard(r, m)
+        freshness_on_leader_message(r, m)
         if m.type == MSG_APP:
             on_append(r, m)
         elif m.type == MSG_HEARTBEAT:
@@ -418,11 +421,14 @@ cdef void raft_beat_along(Raft* r) noexcept nogil:
 cdef bint is_alone(const Raft* r) noexcept nogil:
     """No other voter, nor a change in this log that may have brought one: there is no leader to wait for."""
     cdef const Configuration* c = &r.configuration
-    cdef uint64_t index = max(r.log.applied, r.log.offset) + 1
+    cdef const Entry* entry
+    cdef uint64_t index = max(r.log.applied, r.log.offset, r.configuration_index) + 1
     if c.voters_count != 1 or c.voters[0] != r.config.id or c.outgoing_count != 0:
         return False
     while index <= log_last_index(&r.log):
-        if is_change(&r.log.entries.data[index - r.log.offset - 1]):
+        entry = &r.log.entries.data[index - r.log.offset - 1]
+        # The founders are in the configuration as soon as their entry is stored.
+        if is_change(entry) and entry.kind != ENTRY_FOUNDING:
             return False
         index += 1
     return True
@@ -476,6 +482,7 @@ cdef void tick_leader(Raft* r) noexcept nogil:
         # The latest round rides along: a lost heartbeat of it delays its reads by one interval at most. It may be repeated
         # because it was minted before, but a read that joins later needs a later round.
         broadcast_heartbeat(r, r.round)
+        freshness_confirm(r)    # a sole voter gets no replies
     lease_update(r)
 
 
@@ -778,6 +785,7 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
         if r.writes.data[done].snapshot_index != 0:
             r.log.applied = max(r.log.applied, r.writes.data[done].snapshot_index)
             r.log.applying = max(r.log.applying, r.log.applied)
+            freshness_on_applied(r)
             if r.log.installing == r.writes.data[done].snapshot_index:
                 r.log.installing = 0
         done += 1
@@ -818,6 +826,7 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil:
             size += entry_bytes(&r.log.entries.data[i - r.log.offset - 1])
         r.uncommitted_bytes -= min(size, r.uncommitted_bytes)
     r.log.applied = index
+    freshness_on_applied(r)
     if r.role == LEADER:
         lease_update(r)
         membership_on_applied(r)

@@ -12,6 +12,7 @@ from libc.string cimport memcpy
 
 from tenure._core.blob cimport Blob
 from tenure._raft.changer cimport configuration_is_sane, ids_contain
+from tenure._raft.freshness cimport freshness_on_reply
 from tenure._raft.guards cimport GUARD_TRANSFER_CLEARS, GUARD_WORD, guard_on
 from tenure._raft.lease_rule cimport fail, lease_on_reply, lease_withdraw
 from tenure._raft.log cimport (
@@ -278,6 +279,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
     if id != r.config.id:
         p.silent_ticks = 0
         lease_on_reply(r, p, m)
+        freshness_on_reply(r, p, m)
     p.recent_active = True
     if m.reject:
         hint = m.reject_hint
@@ -335,6 +337,7 @@ cdef void on_heartbeat_reply(Raft* r, Progress* p, const Message* m) noexcept no
         return
     p.silent_ticks = 0
     lease_on_reply(r, p, m)
+    freshness_on_reply(r, p, m)
     p.recent_active = True
     p.paused = may_be_in_flight(r, p, m)
     if p.match < log_last_index(&r.log) or p.state == PROBE:

@@ -25,6 +25,15 @@ cdef struct Inflight:
     uint64_t last           # index of the last entry of an append in flight
     uint64_t bytes
 
+cdef struct Reading:
+    int64_t clock_ns        # 0 = none
+    uint64_t needs          # the index or the instant that must be reached before the reading counts
+
+cdef struct WaitingReadings:
+    # Readings between these two are dropped. The oldest one stays, so that a steady stream of newer ones cannot starve it.
+    Reading oldest
+    Reading newest
+
 cdef struct Progress:
     # What the leader knows of one member, itself included.
     uint64_t id
@@ -41,6 +50,12 @@ cdef struct Progress:
     uint64_t acked_round    # highest ReadIndex round confirmed in this term
     int32_t silent_ticks    # since the last reply
     int64_t lease_until_ns  # own clock: until then the member's promises bind it (lease rule 5); 0 = none
+    # freshness.pyx
+    int64_t acked_stamp_ns  # the latest stamp that the member answered in this term
+    uint64_t instance       # the process whose clock readings follow
+    WaitingReadings unconfirmed     # each needs proof that this member still led when the reading arrived
+    int64_t fresh_ns        # as in Message
+    uint64_t fresh_index
     # H10: base of the comparison of clock rates
     int64_t rate_stamp_ns
     int64_t rate_peer_ns
@@ -113,7 +128,7 @@ cdef struct RaftConfig:
     bint commit_in_votes    # a refused vote says what is known to be committed
     bint leader_applies_first       # nobody is told of a commit that the leader has not applied, with leases or without
     bint found_by_all       # lease rules 9 to 11: how a group begins, and how a member comes back; off: as etcd/raft
-    uint64_t nonce          # of the group, if this process is the one that founds it; 0 = drawn from `seed`
+    uint64_t nonce          # identifies this process, and the group if this process founds it; 0 = drawn from `seed`
     bint disable_change_validation  # changes of membership enter the log unchecked; switches leases off (H17)
     uint64_t max_message_bytes
     uint64_t max_entry_bytes    # of a command; one that is larger than a message travels alone; 0 = as max_message_bytes
@@ -191,6 +206,10 @@ cdef struct Raft:
     int64_t restart_wait_ns         # started without a clock: the wait begins with the first reading
 
     GroupTime time          # outlives terms and roles
+
+    # freshness.pyx; these outlive terms and roles, too
+    int64_t fresh_ns        # own clock: everything that was committed before this reading is applied here; 0 = unknown
+    WaitingReadings unapplied       # later readings; each needs an index to be applied
 
     # this member's lease, as leader
     LeaseWord* lease        # shared with readers; may be null

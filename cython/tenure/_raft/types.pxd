@@ -178,6 +178,9 @@ cdef struct Message:
     int64_t remaining_ns    # rejected PRE_VOTE_RESP: how long a promise still forbids the vote; 0 = another reason
     int64_t time_ns         # APP, HEARTBEAT, SNAP, reply: the group's time (group_time.pyx) as the sender knows it; 0 = unknown
     int64_t wall_ns         # reply: the replier's wall clock, nanoseconds since 1970; 0 = unknown
+    uint64_t instance       # the process that read `peer_clock_ns` (reply) or `fresh_ns` (leader's message); 0 = unknown
+    int64_t fresh_ns        # APP, HEARTBEAT, SNAP: a `peer_clock_ns` of the receiver, confirmed (freshness.pyx); 0 = none
+    uint64_t fresh_index    # nothing above this index was committed when the receiver read `fresh_ns`
     Vec[Entry] entries
     Snapshot* snapshot      # SNAP
 

@@ -18,12 +18,13 @@ SCALARS = (
     dict.fromkeys(
         [
             *("from_", "to", "term", "index", "log_term", "commit", "reject_hint", "round", "read_id", "release_term"),
-            *("nonce", "founders", "word_term", "word_index"),
+            *("nonce", "founders", "word_term", "word_index", "instance", "fresh_index"),
         ],
         U64,
     )
     | dict.fromkeys(
-        ["stamp_ns", "promise_ns", "promised_ns", "peer_clock_ns", "remaining_ns", "time_ns", "wall_ns"], I64
+        ["stamp_ns", "promise_ns", "promised_ns", "peer_clock_ns", "remaining_ns", "time_ns", "wall_ns", "fresh_ns"],
+        I64,
     )
     | {"reject": st.booleans(), "to_voter": st.booleans(), "refusal": st.sampled_from(sorted(REFUSALS))}
 )
@@ -177,13 +178,14 @@ NEWER = Message("MsgApp", from_=2, to=1, term=3, time_ns=1234, wall_ns=5678, ent
     [
         (struct.pack("<I", 0), 0, 0),
         (struct.pack("<Iq", 8, 1234), 1234, 0),
-        (struct.pack("<Iqqqq", 32, 1234, 5678, 9, 10), 1234, 5678),
+        (struct.pack("<I2q", 16, 1234, 5678), 1234, 5678),
+        (struct.pack("<I7q", 56, 1234, 5678, 0, 0, 0, 9, 10), 1234, 5678),
     ],
-    ids=["none", "fewer", "more"],
+    ids=["none", "fewer", "without freshness", "more"],
 )
 def test_a_message_of_another_build_may_have_more_fields_or_fewer(fields: bytes, time_ns: int, wall_ns: int) -> None:
     encoded = encode_message(NEWER)
-    message = decode_message(encoded[:160] + fields + encoded[180:])
+    message = decode_message(encoded[:160] + fields + encoded[204:])
     assert message is not None
     assert (message.time_ns, message.wall_ns, message.entries) == (time_ns, wall_ns, NEWER.entries)
 
@@ -199,7 +201,7 @@ def test_a_peer_of_the_first_version_is_not_told_what_it_does_not_know() -> None
     message = decode_message(encoded, 1)
     assert message is not None
     assert (message.time_ns, message.wall_ns, message.entries) == (0, 0, NEWER.entries)
-    assert encoded == encode_message(NEWER)[:160] + encode_message(NEWER)[180:]
+    assert encoded == encode_message(NEWER)[:160] + encode_message(NEWER)[204:]
 
 
 def test_the_layout_is_what_the_documentation_says() -> None:
@@ -216,6 +218,9 @@ def test_the_layout_is_what_the_documentation_says() -> None:
         stamp_ns=-1,
         time_ns=11,
         wall_ns=12,
+        instance=13,
+        fresh_ns=14,
+        fresh_index=15,
         entries=[Entry(5, 6, b"xyz", 2)],
     )
     assert encode_message(message) == (
@@ -224,7 +229,7 @@ def test_the_layout_is_what_the_documentation_says() -> None:
         + struct.pack("<10Q", 1, 2, 3, 0, 0, 4, 0, 0, 0, 0)
         + struct.pack("<4Q", 7, 0, 0, 8)
         + struct.pack("<5q", -1, 0, 0, 0, 0)
-        + struct.pack("<I2q", 16, 11, 12)
+        + struct.pack("<I5q", 40, 11, 12, 13, 14, 15)
         + struct.pack("<QQII", 5, 6, 3, 2)
         + b"xyz"
     )

@@ -97,6 +97,15 @@ def test_a_list_of_one_founds_at_once() -> None:
     assert room.logs[1] == [founding_entry(1, 1001, (1,))]
 
 
+def test_a_group_of_one_leads_at_the_first_tick_after_a_restart() -> None:
+    room = Room(1, voters=(1,))
+    room.tick()
+    room.hard[1] = dataclasses.replace(room.hard[1], commit=0)  # hosts do not write a commit index by itself
+    room.start(1, voters=(1,))
+    room.tick()
+    assert room.leaders == [1]
+
+
 def test_founders_that_are_started_one_by_one_found_when_the_last_is_there() -> None:
     room = Room(2, 1)
     room.tick(100)

@@ -31,7 +31,7 @@ from tenure._raft.types cimport MAX_MEMBERS, Configuration, Message, entry_bytes
 cdef enum:
     MAX_FRAME_BYTES = 65536
     FIRST_FIELDS_BYTES = 160    # of a message, in every version
-    MORE_FIELDS_BYTES = 16      # that this build writes behind them
+    MORE_FIELDS_BYTES = 40      # that this build writes behind them
     PREFIXES = 24               # of a frame, that are parsed as well
 
 

@@ -9,6 +9,7 @@ Raft: one leader a term; every member commits and applies the same entries in th
 known to be committed; a leader commits only what a majority has on disk; a member's promise never shrinks.
 A ReadIndex read is answered with an index that covers what anybody had applied when it was asked for.
 Rule 6: while leases are asked for, no message carries a commit index above its sender's applied index.
+Rule 12: a member has applied whatever any member had applied before its clock showed `fresh_ns`.
 
 The monitor sees all members at once, their disks and true time, which no member can. It never steers the run: with the
 monitor switched off the same seed gives the same history, so that a history alone can be shown to expose a fault.
@@ -41,6 +42,7 @@ from tenure._dev.proof.world cimport (
     VIOLATION_COMMIT_UNDER_LEASE,
     VIOLATION_CORE_FAILED,
     VIOLATION_ELECTION_SAFETY,
+    VIOLATION_FRESHNESS,
     VIOLATION_HOLDER_BEHIND,
     VIOLATION_LEADER_COMPLETENESS,
     VIOLATION_LOG_ORDER,
@@ -255,6 +257,7 @@ cdef void monitor_restart(World* w, Member* m) noexcept nogil:
     m.seen_promise_ns = 0
     m.seen_rate_alarms = 0
     m.seen_valid = False
+    m.missing_index = 0
     end_transfer(w, m, False)
 
 
@@ -291,6 +294,15 @@ cdef void monitor_send(World* w, Member* m, const Message* message) noexcept nog
         violate(w, VIOLATION_AHEAD_OF_HOLDER, m, message.to, message.commit, m.raft.log.applied)
 
 
+cdef void monitor_freshness(World* w, Member* m) noexcept nogil:
+    if m.applied < m.missing_index:
+        if 0 < m.missing_ns < m.raft.fresh_ns and not w.stopped:
+            violate(w, VIOLATION_FRESHNESS, m, 0, m.applied, m.missing_index)
+    elif m.applied < w.max_applied:
+        m.missing_index = w.max_applied
+        m.missing_ns = clock_now(w, m)
+
+
 cdef void monitor_leases(World* w) noexcept nogil:
     cdef Member* m
     cdef Member* holder = NULL
@@ -315,3 +327,6 @@ cdef void monitor_leases(World* w) noexcept nogil:
             violate(w, VIOLATION_COMMIT_UNDER_LEASE, m, 0, m.seen_leader_term, w.max_committed_term)
         if m.applied < w.max_applied:
             violate(w, VIOLATION_HOLDER_BEHIND, m, 0, m.applied, w.max_applied)
+    for i in range(w.count):
+        if w.members[i].alive:
+            monitor_freshness(w, &w.members[i])

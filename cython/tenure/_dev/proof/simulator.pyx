@@ -117,6 +117,7 @@ VIOLATIONS = {
     18: "a lock had two holders, or its token did not rise",
     19: "money came out of nothing, or went there",
     20: "the group's time jumped or stood still",
+    21: "a member's state is older than the member believes",
 }
 FAULTS = (
     "partition", "pause", "crash", "disk stall", "apply stall", "clock failure", "clock freeze", "clock rate", "transfer",

@@ -91,6 +91,7 @@ cdef enum ViolationKind:
     VIOLATION_LOCK = 18
     VIOLATION_BANK = 19
     VIOLATION_TIME = 20
+    VIOLATION_FRESHNESS = 21
 
 cdef enum CounterKind:
     COUNT_EVENTS = 0
@@ -448,6 +449,8 @@ cdef struct Member:
     uint64_t seen_term
     uint8_t seen_role
     bint seen_valid
+    uint64_t missing_index  # applied elsewhere, and not here, when this member's clock showed `missing_ns`
+    int64_t missing_ns
     bint transferring
     uint64_t transfer_term
     uint64_t transfer_target

@@ -193,8 +193,8 @@ cdef class Message:
                  uint64_t commit=0, bint reject=False, uint64_t reject_hint=0, uint64_t round=0, uint64_t read_id=0,
                  uint64_t release_term=0, uint64_t nonce=0, uint64_t founders=0, uint64_t word_term=0, uint64_t word_index=0,
                  str refusal="", bint to_voter=False, int64_t stamp_ns=0, int64_t promise_ns=0, int64_t promised_ns=0,
-                 int64_t peer_clock_ns=0, int64_t remaining_ns=0, int64_t time_ns=0, int64_t wall_ns=0, entries=(),
-                 snapshot=None):
+                 int64_t peer_clock_ns=0, int64_t remaining_ns=0, int64_t time_ns=0, int64_t wall_ns=0, uint64_t instance=0,
+                 int64_t fresh_ns=0, uint64_t fresh_index=0, entries=(), snapshot=None):
         if self.c.type:
             raise TypeError("a message is immutable")
         self.c.type = MESSAGE_TYPES[type]
@@ -222,6 +222,9 @@ cdef class Message:
         self.c.remaining_ns = remaining_ns
         self.c.time_ns = time_ns
         self.c.wall_ns = wall_ns
+        self.c.instance = instance
+        self.c.fresh_ns = fresh_ns
+        self.c.fresh_index = fresh_index
         push_entries(&self.c.entries, entries)
         if snapshot is not None:
             self.c.snapshot = new_snapshot(snapshot)
@@ -296,6 +299,12 @@ cdef class Message:
     def time_ns(self) -> int: return self.c.time_ns
     @property
     def wall_ns(self) -> int: return self.c.wall_ns
+    @property
+    def instance(self) -> int: return self.c.instance
+    @property
+    def fresh_ns(self) -> int: return self.c.fresh_ns
+    @property
+    def fresh_index(self) -> int: return self.c.fresh_index
     @property
     def entries(self) -> tuple: return entries_of(&self.c.entries)
     @property
@@ -509,6 +518,10 @@ cdef class RawNode:
     def time_ns(self, int64_t now_ns) -> int:
         """The group's time; 0: it is not known yet."""
         return raft_time_ns(self.raft, now_ns)
+
+    def fresh_ns(self) -> int:
+        """Everything that was committed before this reading of the member's clock is applied here; 0: unknown."""
+        return self.raft.fresh_ns
 
     def forget_leader(self) -> None:
         raft_forget_leader(self.raft)

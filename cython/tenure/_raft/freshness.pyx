@@ -1,0 +1,117 @@
+"""Freshness (rule 12 in docs/lease-safety.md): the bound behind reads with `max_age`.
+
+    everything that was committed before this member's clock showed `fresh_ns` is applied here
+
+The arrival of a message proves nothing: it may have waited in a socket, or come from a deposed leader. So a follower counts
+from a reading of its own clock that has made a round trip:
+
+    follower   reply with its clock reading c  ---->   leader   proves that it still led when c arrived
+    follower   applies the index, then uses c  <----   leader   next message: c and the commit index after that proof
+
+The proof is a valid lease, or a majority's answers to messages that were stamped after c arrived, as in a ReadIndex round.
+Everything travels with messages that are sent anyway. Members of an older build ignore the fields and never set them.
+"""
+
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
+from libc.string cimport memset
+
+from tenure._core.lease cimport lease_valid
+from tenure._raft.progress cimport progress_of
+from tenure._raft.quorum cimport quorum_selection
+from tenure._raft.reads cimport own_term_committed
+from tenure._raft.state cimport Progress, Raft, Reading, WaitingReadings
+from tenure._raft.types cimport MAX_MEMBERS, Message
+
+
+cdef void add_reading(WaitingReadings* waiting, int64_t clock_ns, uint64_t needs) noexcept nogil:
+    cdef Reading* slot = &waiting.oldest if waiting.oldest.clock_ns == 0 else &waiting.newest
+    if clock_ns > max(waiting.oldest.clock_ns, waiting.newest.clock_ns):
+        slot.clock_ns = clock_ns
+        slot.needs = needs
+
+
+cdef int64_t take_reading(WaitingReadings* waiting, uint64_t reached) noexcept nogil:
+    """Remove the readings that need no more than `reached`. Returns the latest of them, or 0."""
+    cdef int64_t clock_ns = 0
+    while waiting.oldest.clock_ns != 0 and waiting.oldest.needs <= reached:
+        clock_ns = waiting.oldest.clock_ns
+        waiting.oldest = waiting.newest
+        waiting.newest.clock_ns = 0
+    return clock_ns
+
+
+# -------------------------------------------------------------------------------------------------------- every member
+
+cdef void freshness_note(Raft* r, int64_t clock_ns, uint64_t index) noexcept nogil:
+    if index <= r.log.applied:
+        r.fresh_ns = max(r.fresh_ns, clock_ns)
+    else:
+        add_reading(&r.unapplied, clock_ns, index)
+
+
+cdef void freshness_on_applied(Raft* r) noexcept nogil:
+    r.fresh_ns = max(r.fresh_ns, take_reading(&r.unapplied, r.log.applied))
+
+
+cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil:
+    # A reading of an earlier process may be from before a reboot, which resets the clock.
+    if m.instance == r.config.nonce and 0 < m.fresh_ns <= r.now_ns:
+        freshness_note(r, m.fresh_ns, m.fresh_index)
+
+
+# ---------------------------------------------------------------------------------------------------------- the leader
+
+cdef int64_t stamp_answered_by(Raft* r, const uint64_t* voters, int32_t count) noexcept nogil:
+    """The latest stamp that a majority of these voters has answered."""
+    cdef int64_t stamps[MAX_MEMBERS]
+    cdef Progress* p
+    cdef int32_t i
+    for i in range(count):
+        if voters[i] == r.config.id:
+            stamps[i] = INT64_MAX
+        else:
+            p = progress_of(r, voters[i])
+            stamps[i] = 0 if p == NULL else p.acked_stamp_ns
+    return quorum_selection(stamps, count)
+
+
+cdef int64_t last_known_to_lead(Raft* r) noexcept nogil:
+    """The latest reading of this leader's clock at which it certainly had no successor. Not positive if there is none."""
+    cdef int64_t stamp_ns
+    if r.lease != NULL and lease_valid(r.lease, r.now_ns):
+        return r.now_ns
+    stamp_ns = min(
+        stamp_answered_by(r, r.configuration.voters, r.configuration.voters_count),
+        stamp_answered_by(r, r.configuration.outgoing, r.configuration.outgoing_count),
+    )
+    # Two equal readings do not say which came first, so a stamp only covers earlier ones.
+    return min(r.now_ns, stamp_ns - 1)
+
+
+cdef void freshness_confirm(Raft* r) noexcept nogil:
+    cdef int64_t led_ns = last_known_to_lead(r), clock_ns
+    cdef Progress* p
+    cdef size_t i
+    # Until an entry of its own term is committed, a leader's commit index may be behind its predecessor's (H13).
+    if led_ns <= 0 or not own_term_committed(r):
+        return
+    freshness_note(r, led_ns, r.log.committed)
+    for i in range(r.progress.size):
+        p = &r.progress.data[i]
+        clock_ns = take_reading(&p.unconfirmed, <uint64_t>led_ns)
+        if clock_ns > p.fresh_ns:
+            p.fresh_ns = clock_ns
+            p.fresh_index = r.log.committed
+
+
+cdef void freshness_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
+    if not 0 < m.stamp_ns <= r.now_ns:
+        return
+    p.acked_stamp_ns = max(p.acked_stamp_ns, m.stamp_ns)
+    if m.instance != p.instance:
+        p.instance = m.instance
+        p.fresh_ns = 0
+        memset(&p.unconfirmed, 0, sizeof(p.unconfirmed))
+    if m.instance != 0:
+        add_reading(&p.unconfirmed, m.peer_clock_ns, <uint64_t>r.now_ns)
+    freshness_confirm(r)
