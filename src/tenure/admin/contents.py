@@ -22,7 +22,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure.coordinator import Coordinator
+    from tenure.coordinator.coordinator import Coordinator
 
 __all__: list[str] = []
 

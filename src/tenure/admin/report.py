@@ -13,8 +13,8 @@ import time
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any
 
-from tenure import __version__
 from tenure._core.clock import now_ns
+from tenure._version import __version__
 from tenure.admin.contents import count_locks
 from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
@@ -27,7 +27,7 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-    from tenure.coordinator import Coordinator
+    from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.protocol import Notice, PeerInfo
 
 __all__ = ["MemberReport", "metrics_text"]

@@ -20,6 +20,7 @@ import logging
 import os
 import socket
 import threading
+import time
 import weakref
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
@@ -135,6 +136,7 @@ class AdminServer:
         if os.getpid() != self._pid:
             return
         self._server.closing = True
+        hang_up(self._server.socket)  # wakes the thread that accepts
         self._server.shutdown()
         self._server.server_close()
         self._thread.join(1.0)
@@ -181,6 +183,11 @@ class BoundedServer(ThreadingHTTPServer):
         self.socket.bind(self.server_address)
         self.server_address = self.socket.getsockname()
         self.server_name, self.server_port = str(self.server_address[0]), self.server_address[1]
+
+    def service_actions(self) -> None:
+        """A listener that was shut down is always readable: let `close` run instead of spinning."""
+        if self.closing:
+            time.sleep(0.001)
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """Wait for a free slot; every request gives its own back within its time limit. Who stops waits for nobody."""

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from tenure.admin.control import MemberControl
-from tenure.admin.invitation import invitation_of
-from tenure.admin.report import MemberReport
-from tenure.admin.server import AdminServer
-from tenure.engine.addresses import listening
+from tenure.admin.embedded import start_endpoint
+from tenure.config import refuse
+from tenure.engine.native import NativeEngine
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from tenure.admin.server import AdminServer
     from tenure.admin.tls import ServerCertificate
     from tenure.coordinator.store import Store
 
@@ -44,14 +43,9 @@ def serve(
         InvalidArgument: the address makes no sense, or strangers would reach what is not protected from them.
         AddressUnavailable: it cannot be listened on.
     """
-    engine = store.engine
-
-    def extras() -> dict[str, Any]:
-        return {"keys": len(store), "redis": dict(engine.redis_counters)}
-
-    report = MemberReport(store.coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
-    host, port = listening("admin", address)
-    control = MemberControl(
-        engine, admins=admins, cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config)
+    engine: object = store.engine
+    if not isinstance(engine, NativeEngine):
+        raise refuse("store", 'its member may run in another process: pass admin="host:port" to `tenure.open` instead')
+    return start_endpoint(
+        engine, store.coordinator, address, token=token, certificate=certificate, insecure=insecure, admins=admins or {}
     )
-    return AdminServer(report, host, port, control=control, token=token, certificate=certificate, insecure=insecure)

@@ -12,6 +12,8 @@ from tenure.errors import CredentialsError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure.config import Config
+
 __all__ = ["ServerCertificate", "client_tls"]
 
 
@@ -62,6 +64,13 @@ class ServerCertificate:
         context = self._read()
         context.sni_callback = renew
         return context
+
+
+def certificate_of(config: Config) -> ServerCertificate | None:
+    """The certificate that the settings name; None: the member speaks plain HTTP."""
+    if config.certificate_file is None or config.key_file is None:
+        return None
+    return ServerCertificate(config.certificate_file, config.key_file)
 
 
 def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:

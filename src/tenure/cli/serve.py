@@ -34,10 +34,8 @@ if TYPE_CHECKING:
 
     from tenure._store.machine import KeyValueMachine
     from tenure.adapters.dynamodb import Server
-    from tenure.admin import ServerCertificate
     from tenure.cli.join import Joiner
     from tenure.cli.settings import Settings
-    from tenure.config import Config
     from tenure.coordinator import Coordinator
     from tenure.engine import NativeEngine
 
@@ -289,6 +287,7 @@ class ServedMember:
         """Open everything; on an error nothing stays open."""
         from tenure._store.machine import KeyValueMachine
         from tenure.admin import AdminServer, MemberControl, MemberReport
+        from tenure.admin.tls import certificate_of
         from tenure.cli.exercise import Exerciser
         from tenure.cli.join import invitation_json
         from tenure.coordinator import Coordinator
@@ -468,18 +467,10 @@ class ServedMember:
             self.admin.close()
 
 
-def certificate_of(config: Config) -> ServerCertificate | None:
-    """Return the admin endpoint's certificate, or None for plain HTTP."""
-    from tenure.admin import ServerCertificate
-
-    if config.certificate_file is None or config.key_file is None:
-        return None
-    return ServerCertificate(config.certificate_file, config.key_file)
-
-
 def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
     """The endpoint for DynamoDB clients."""
     from tenure.adapters import dynamodb
+    from tenure.admin.tls import certificate_of
     from tenure.coordinator.adapter_store import StoreSpace
 
     assert settings.own.dynamodb is not None

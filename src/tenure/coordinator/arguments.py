@@ -27,6 +27,8 @@ class MemberArguments:
     redis: str | None = None
     redis_listen: str | None = None
     redis_password: str | None = None
+    admin: str | Mapping[int, str] | None = None
+    admin_token: str | None = None
     config: Config | None = None
 
     def plain(self) -> dict[str, Any]:

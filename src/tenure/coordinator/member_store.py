@@ -5,6 +5,7 @@ A program that needs more than `tenure.open` offers makes the engine itself and 
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
 import socket
@@ -47,6 +48,7 @@ class Store(KeyValue):
         if not isinstance(machine, KeyValueMachine):
             raise InvalidArgument("engine: its state machine is no KeyValueMachine", field="engine")
         self.engine = engine
+        self._endpoints = contextlib.ExitStack()
         self.coordinator = Coordinator(engine)
         super().__init__(self.coordinator, machine)
 
@@ -57,6 +59,7 @@ class Store(KeyValue):
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Hand leadership over, finish what was accepted, and end the member; see `NativeEngine.close`."""
+        self._endpoints.close()  # first, so that the next process to open the directory finds their ports free
         self.coordinator.close(graceful=graceful, timeout=timeout)
 
     def __enter__(self) -> Self:
@@ -110,7 +113,12 @@ def open_member(
     try:
         if engine.configuration().voters == (member_id,):
             engine.wait_for_leader()
-        return Store(engine)
+        store = Store(engine)
+        if given.admin is not None:
+            from tenure.admin.embedded import start_configured_endpoint
+
+            store._endpoints.enter_context(start_configured_endpoint(engine, store.coordinator, given))
+        return store
     except BaseException:
         engine.close(graceful=False)
         raise

@@ -249,7 +249,8 @@ class Remote(CommandReads):
                 if left <= 0:
                     if unknown:
                         raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}") from error
-                    raise Timeout("no member could be asked in time") from error
+                    last = "" if error is None else f"; the last attempt ended with: {error}"
+                    raise Timeout(f"no member could be asked in time{last}") from error
                 try:
                     return self._ask_one(own, caller, words, left, kind)
                 except NotDoneError as elsewhere:

@@ -27,6 +27,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     redis: str | None = None,
     redis_listen: str | None = None,
     redis_password: str | None = None,
+    admin: str | Mapping[int, str] | None = None,
+    admin_token: str | None = None,
     config: Config | None = None,
     shared: bool = False,
 ) -> Store:
@@ -47,6 +49,9 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         redis: the address for Redis clients and `tenure.connect`.
         redis_listen: the address to listen on for them, such as "0.0.0.0:6379"; None: the one in `redis`.
         redis_password: the password of Redis clients.
+        admin: the address of the admin page, /metrics and /health. Give that of every member by id, and the page shows
+            them all. An address that other machines reach needs `admin_token` and a certificate in `config`.
+        admin_token: the token that operators need to change the group, and to see keys on the page.
         config: the settings of this member.
         shared: whether other processes of this machine may open the directory, too. The first one holds the member,
             and the others attach to it. They take the arguments that they leave out from it. See docs/workers.md.
@@ -65,6 +70,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         redis=redis,
         redis_listen=redis_listen,
         redis_password=redis_password,
+        admin=admin,
+        admin_token=admin_token,
         config=config,
     )
     if not shared:

@@ -33,6 +33,7 @@ DOCUMENTS = [
     "docs/watch-and-locks.md",
     "docs/sharding.md",
     "docs/operations.md",
+    "docs/admin-page.md",
     "docs/backup.md",
     "docs/redis.md",
     "docs/security.md",

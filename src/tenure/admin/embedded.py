@@ -1,0 +1,69 @@
+"""Assembles the admin endpoint of a member that is embedded in a program."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from tenure.admin.contents import store_of
+from tenure.admin.control import MemberControl
+from tenure.admin.invitation import invitation_of
+from tenure.admin.report import MemberReport
+from tenure.admin.server import AdminServer
+from tenure.admin.tls import certificate_of
+from tenure.config import refuse
+from tenure.engine.addresses import dialled, listening, written
+
+if TYPE_CHECKING:
+    from tenure.admin.tls import ServerCertificate
+    from tenure.coordinator.arguments import MemberArguments
+    from tenure.coordinator.coordinator import Coordinator
+    from tenure.engine.native import NativeEngine
+
+__all__: list[str] = []
+
+
+def start_endpoint(
+    engine: NativeEngine,
+    coordinator: Coordinator,
+    address: str,
+    *,
+    token: str | None,
+    certificate: ServerCertificate | None,
+    insecure: bool,
+    admins: Mapping[int, str],
+    places: Mapping[str, str] | None = None,
+) -> AdminServer:
+    """See `serve` for the arguments, and `MemberControl` for `places`."""
+    machine = store_of(coordinator)
+
+    def extras() -> dict[str, Any]:
+        return {"keys": machine.count(), "redis": dict(engine.redis_counters)}
+
+    report = MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
+    host, port = listening("admin", address)
+    control = MemberControl(
+        engine,
+        admins={id: written(*dialled("admin", one)) for id, one in admins.items()},
+        places=places,
+        cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config),
+    )
+    return AdminServer(report, host, port, control=control, token=token, certificate=certificate, insecure=insecure)
+
+
+def start_configured_endpoint(engine: NativeEngine, coordinator: Coordinator, given: MemberArguments) -> AdminServer:
+    """Start the endpoint that the arguments of `tenure.open` ask for."""
+    admins = given.admin if isinstance(given.admin, Mapping) else {}
+    address = admins.get(given.member_id or 1, given.admin)
+    if not isinstance(address, str):
+        raise refuse("admin", 'must be "host:port", or such addresses by member id, including this member')
+    return start_endpoint(
+        engine,
+        coordinator,
+        address,
+        token=given.admin_token,
+        certificate=certificate_of(engine.config),
+        insecure=engine.config.insecure,
+        admins=admins,
+        places={peer: admins[id] for id, peer in (given.members or {}).items() if id in admins},
+    )
