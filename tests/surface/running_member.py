@@ -123,7 +123,8 @@ def metrics(page: str) -> dict[str, str]:
     kinds = dict(re.findall(r"^# TYPE tenure_(\w+) (\w+)$", page, re.MULTILINE))
     labels: dict[str, set[str]] = {name: set() for name in kinds}
     for name, inside in SAMPLE.findall(page):
-        labels[name if name in labels else name.removesuffix("_bucket")] |= set(re.findall(r"(\w+)=", inside))
+        family = name if name in kinds else name.rpartition("_")[0]  # a histogram has _bucket, _sum and _count
+        labels[family] |= set(re.findall(r"(\w+)=", inside))
     return {name: " ".join([kinds[name], *sorted(labels[name])]) for name in sorted(kinds)}
 
 
