@@ -16,7 +16,7 @@ import pytest
 from tests.integration.sharing.workers import OPEN, until
 
 import tenure
-from tenure.coordinator.sharing import channels, messages
+from tenure.coordinator.sharing import channels, messages, socket_backend
 from tenure.coordinator.store import free_addresses
 from tenure.engine import State
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
@@ -140,9 +140,11 @@ def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_p
 
 def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, monkeypatch):
     monkeypatch.setattr(channels, "GRACE_S", 30)
+    monkeypatch.setattr(socket_backend, "EXPLAIN_S", 30)
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(directory, shared=True, **group) as store:
-        with pytest.raises(Timeout, match="never will be"):
+        until(lambda: store.engine.status().notices)
+        with pytest.raises(Timeout, match=r"never will be.*member 2"):
             store.increment("n", timeout=0.1)
         with pytest.raises(Timeout, match="never will be"):
             asyncio.run(store.aio.increment("n", timeout=0.1))
@@ -156,7 +158,7 @@ def test_a_write_to_a_stopped_holder_has_an_unknown_outcome(holder, store):
     store["a"] = b"1"
     holder.send_signal(signal.SIGSTOP)
     os.waitpid(holder.pid, os.WUNTRACED)
-    with pytest.raises(OutcomeUnknown):
+    with pytest.raises(OutcomeUnknown, match=f"process {holder.pid}"):
         store.increment("n", timeout=0.5)
     with pytest.raises(OutcomeUnknown):
         asyncio.run(store.aio.increment("n", timeout=0.5))

@@ -97,6 +97,17 @@ def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_argumen
         assert store.holder_pid == keeper
 
 
+def test_greenlets_start_the_keeper_too(holder, worker, directory):
+    pytest.importorskip("gevent", reason="no build for this interpreter")
+    patched = worker()
+    patched.do("import gevent.monkey; gevent.monkey.patch_all(ssl=False); " + OPEN)
+    holder.finish()
+    counts = "sorted(one.get() for one in gevent.joinall([gevent.spawn(store.increment, 'n') for _ in range(30)]))"
+    assert patched.do(counts) == list(range(1, 31))
+    assert [patched.do("store.holder_pid")] == keepers(directory)
+    assert patched.finish() == 0
+
+
 def test_the_keeper_logs_through_an_attached_process(worker, directory, caplog):
     first = worker()
     first.do("store = tenure.open(directory, shared=True, config=tenure.Config(fsync='never'))")

@@ -134,6 +134,8 @@ class Holder:
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
         if name == "state_hash":
             return self.store.state_hash
+        if name == "obstacle":
+            return self.store.engine._calls.because()
         if name == "date_ms":
             return self.store.transactions.date_ms()
         if name in ENGINE_VALUES:

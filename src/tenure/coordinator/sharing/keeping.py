@@ -45,7 +45,9 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mappi
     """
     if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.startswith("python"):
         raise OSError(f"{sys.executable!r} is not a Python interpreter")
-    ours, theirs = private_pair()
+    ours, private_end = private_pair()
+    with private_end:  # gevent starts processes by a fork, which would close it
+        theirs = private_end.dup()
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
     try:
         process = subprocess.Popen(

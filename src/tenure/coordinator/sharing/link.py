@@ -46,6 +46,7 @@ class Link:
         attachment: the current one; None between two holders.
         welcome: that of the latest holder, whose arguments the next one gets; empty before the first.
         trouble: why the last attempt to attach or to open the member has failed.
+        obstacle: until when the holder's last explanation of a timeout is reused, and its text.
         opening: whether this process is opening the member now.
     """
 
@@ -56,6 +57,7 @@ class Link:
         self.attachment: Attachment | None = None
         self.welcome = welcome
         self.trouble: Exception | None = None
+        self.obstacle = (0.0, "")
         self.opening = False
         self.closed = False
         self.users = 0

@@ -42,6 +42,8 @@ __all__ = ["SocketBackend"]
 
 OPEN_S = 120.0  # for another process to load the member's data
 ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
+EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
+EXPLANATION_KEPT_S = 1.0
 LONGEST_S = 1e6  # that a socket accepts as its time limit
 ANY_FATE = "it may take effect now, later or never"
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
@@ -167,7 +169,9 @@ class SocketBackend(CommandReads):
         attempts = Attempts(self, Call.READ, b"", named.get("timeout"))
         while True:
             try:
-                return ask_once(attempts.link, (name, arguments, named), attempts.deadline - now_s())
+                return ask_once(
+                    attempts.link, (name, arguments, named), max(0.0, attempts.deadline - now_s()) + ANSWER_S
+                )
             except Closed:
                 pass
             except OSError as error:
@@ -181,7 +185,7 @@ def ask_once(link: Link, call: object, timeout_s: float) -> Any:
     if connection is None:
         raise Closed("no process holds the member")
     with connection:
-        connection.settimeout(min(max(0.0, timeout_s), LONGEST_S) + ANSWER_S)
+        connection.settimeout(min(timeout_s, LONGEST_S))
         send(connection, call)
         answer, _ = receive(connection)
     if isinstance(answer, TenureError):
@@ -248,7 +252,7 @@ class Attempts:
         elif self._backend.is_closed():
             error = Closed("the store is closed")
         elif now >= self.deadline:
-            error = timed_out(self._call) if self._in_doubt else given_up(self._call, self._obstacle(answer))
+            error = (timed_out if self._in_doubt else given_up)(self._call, self._obstacle(answer))
         else:
             return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
         if self._in_doubt and not isinstance(error, OutcomeUnknown):
@@ -262,13 +266,20 @@ class Attempts:
             return "; the member is moving to another process"
         if reason:
             return f"; this process cannot connect to the member: {reason.decode()}"
-        return f"; the member has no leader, or process {self.link.welcome['pid']}, which holds it, is stopped"
+        until, text = self.link.obstacle
+        if now_s() > until:  # calls that time out together share one answer
+            try:
+                text = ask_once(self.link, ("obstacle", (), {}), EXPLAIN_S)
+            except (OSError, TenureError):
+                text = f"; process {self.link.welcome['pid']}, which holds the member, is busy or stopped"
+            self.link.obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+        return text
 
     def _error(self, code: int, answer: bytes) -> TenureError:
         failure, gauges = None, {}
         if code == Code.FAILED:
             with contextlib.suppress(OSError, TenureError):
-                status = ask_once(self.link, ("status", (), {}), 0)
+                status = ask_once(self.link, ("status", (), {}), ANSWER_S)
                 failure, gauges = status.failure, status.counters
         outcomes = Outcomes({}, self.link.welcome["max_unit_bytes"], lambda: failure, lambda: gauges)
         return outcomes.error(self._call, code, size_bytes=len(self._request), value=answer or None)
