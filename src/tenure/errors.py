@@ -327,7 +327,7 @@ class Closed(Refused):
 class ForkedProcess(Refused):
     """This process was forked from the one that runs the member, and cannot use it.
 
-    Open the member after the fork, or connect to it with `tenure.connect`.
+    Open the member after the fork, or with `shared=True`.
     """
 
     code = "forked_process"

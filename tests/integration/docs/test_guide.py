@@ -31,6 +31,7 @@ DOCUMENTS = [
     "docs/state-machines.md",
     "docs/transactions.md",
     "docs/watch-and-locks.md",
+    "docs/workers.md",
     "docs/sharding.md",
     "docs/operations.md",
     "docs/admin-page.md",

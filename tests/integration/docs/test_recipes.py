@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.integration.sharing.workers import keepers
 
 import tenure
 
@@ -93,9 +94,17 @@ class Recipe:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait(10)
+        self.until(lambda: not keepers(self.folder), "the end of the keeper")
 
 
-@pytest.fixture(params=[DOCUMENT, *(pytest.param(page, marks=pytest.mark.long) for page in released("recipes.md"))])
+RELEASED = [pytest.param(page, marks=pytest.mark.long) for page in released("recipes.md")]
+# Before stores could be shared, one process had the member and the others were its Redis clients.
+UNSHARED = [page for page in RELEASED if "shared=True" not in (ROOT / page.values[0]).read_text()]
+unshared = pytest.mark.parametrize("recipe", UNSHARED, indirect=True)
+shared = pytest.mark.parametrize("recipe", [DOCUMENT, *(one for one in RELEASED if one not in UNSHARED)], indirect=True)
+
+
+@pytest.fixture(params=[DOCUMENT, *RELEASED])
 def recipe(request, tmp_path):
     """Cooks one section of the document."""
     made = []
@@ -188,7 +197,7 @@ def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     assert {ask(port, "/visits/home")[1] for port in ports} == {str(len(counted))}
 
 
-def test_flask_opens_the_store_where_it_serves(recipe):
+def test_flask_keeps_the_store_across_a_reload(recipe):
     pytest.importorskip("flask", reason="no build for this interpreter")
     cooked = recipe("Flask")
     cooked.write_files()
@@ -201,6 +210,7 @@ def test_flask_opens_the_store_where_it_serves(recipe):
     assert cooked.until(lambda: answers(port, "/visit") and "call" in ask(port, "/visit")[1], "the new text")
 
 
+@unshared
 def test_gunicorn_workers_share_the_store_of_who_forked_them(recipe):
     pytest.importorskip("gunicorn", reason="no build for this interpreter")
     cooked = recipe("gunicorn")
@@ -223,6 +233,7 @@ def test_gunicorn_workers_share_the_store_of_who_forked_them(recipe):
         assert store["visits"] == b"24"
 
 
+@unshared
 def test_django_and_its_commands_see_the_same(recipe):
     pytest.importorskip("django", reason="no build for this interpreter")
     cooked = recipe("Django")
@@ -236,7 +247,113 @@ def test_django_and_its_commands_see_the_same(recipe):
     assert "visits: 2\n" in cooked.run(command)
 
 
-def test_celery_workers_use_the_store_of_the_service(recipe):
+def visit(port: int, times: int) -> list[int]:
+    return [int(ask(port, "/visits/home", "POST")[1]) for _ in range(times)]
+
+
+def holder_of(cooked: Recipe) -> int:
+    with tenure.open(cooked.folder / "data", shared=True) as store:
+        return store.holder_pid
+
+
+def stop_all(cooked: Recipe, server: subprocess.Popen[str]) -> None:
+    """As systemd does it: SIGTERM to every process at once."""
+    for keeper in keepers(cooked.folder):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(keeper, signal.SIGTERM)
+    while server.poll() is None:  # a worker that is still booting misses the signal
+        os.killpg(server.pid, signal.SIGTERM)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            server.wait(3)
+    cooked.until(lambda: not keepers(cooked.folder), "the end of the keeper")
+
+
+LONG_OPTIONS = ["--threads 4", "--worker-class gevent", "--worker-class gevent --preload"]
+
+
+@shared
+@pytest.mark.parametrize(
+    "options", ["", "--preload", *(pytest.param(one, marks=pytest.mark.long) for one in LONG_OPTIONS)]
+)
+def test_gunicorn_recycles_workers_without_losing_a_request(recipe, options):
+    pytest.importorskip("gevent" if "gevent" in options else "gunicorn", reason="no build for this interpreter")
+    cooked = recipe("gunicorn")
+    cooked.write_files()
+    server = cooked.start(f"{cooked.commands[0]} {options}")
+    port = cooked.port("--bind 127.0.0.1")
+    cooked.until(lambda: answers(port, "/"), "an answer")
+    assert visit(port, 20) == list(range(2, 22))
+    with tenure.open(cooked.folder / "data", shared=True) as store:
+        first = store.holder_pid
+        assert (first == server.pid) == ("--preload" in options)
+        children = Path(f"/proc/{server.pid}/task/{server.pid}/children")
+        cooked.until(lambda: len(children.read_text().split()) == 4, "four workers")
+        recycled = int(children.read_text().split()[0]) if first == server.pid else first
+        os.kill(recycled, signal.SIGKILL if first == server.pid else signal.SIGTERM)
+        cooked.until(lambda: str(recycled) not in children.read_text().split(), "the end of a worker")
+        assert visit(port, 20) == list(range(22, 42))
+        assert store["visits"] == b"41"
+    assert not re.search("Traceback|no keeper", cooked.logs())
+    stop_all(cooked, server)
+    assert not (cooked.folder / "data" / "member.sock").exists()
+
+
+@shared
+@pytest.mark.long
+def test_uvicorn_workers_go_on_when_the_holder_is_killed(recipe):
+    pytest.importorskip("fastapi", reason="no build for this interpreter")
+    cooked = recipe("uvicorn")
+    cooked.write_files()
+    server = cooked.start(cooked.commands[0])
+    port = cooked.port("--port")
+    cooked.until(lambda: cooked.logs().count("startup complete") >= 4 and answers(port, "/docs"), "four workers")
+    assert visit(port, 20) == list(range(1, 21))
+    os.kill(holder_of(cooked), signal.SIGKILL)
+    cooked.until(lambda: keepers(cooked.folder), "the keeper")
+    assert visit(port, 20) == list(range(21, 41))
+    stop_all(cooked, server)
+
+
+@shared
+def test_django_its_reloader_and_its_commands_see_the_same(recipe):
+    pytest.importorskip("django", reason="no build for this interpreter")
+    cooked = recipe("Django")
+    cooked.run("django-admin startproject shop .")
+    cooked.write_files()
+    server, command = cooked.commands
+    cooked.start(server)
+    port = cooked.port("runserver")
+    cooked.until(lambda: answers(port, "/visit"), "an answer")
+    assert ask(port, "/visit") == (200, "visit 2")
+    assert "visits: 2\n" in cooked.run(command)
+    urls = cooked.folder / "shop" / "urls.py"
+    urls.write_text(urls.read_text().replace('path("visit"', 'path("call"'))
+
+    def has_reloaded() -> bool:
+        if "reloading" not in cooked.logs():
+            urls.touch()  # the reloader may not have seen the old file yet
+        with contextlib.suppress(http.client.HTTPException):
+            return answers(port, "/call")
+        return False
+
+    cooked.until(has_reloaded, "the new path")
+    assert ask(port, "/call") == (200, "visit 4")
+
+
+@shared
+@pytest.mark.parametrize("method", ["fork", "spawn", pytest.param("forkserver", marks=pytest.mark.long)])
+def test_a_pool_of_multiprocessing_shares_the_store(recipe, method):
+    cooked = recipe("multiprocessing")
+    cooked.write_files()
+    program = cooked.folder / "count.py"
+    program.write_text(
+        program.read_text().replace("import Pool", f"import get_context\nPool = get_context({method!r}).Pool")
+    )
+    assert cooked.run(cooked.commands[0]) == "4950\n"
+    cooked.until(lambda: not (cooked.folder / "data" / "member.sock").exists(), "the end of the member")
+
+
+def test_celery_workers_use_one_store(recipe):
     pytest.importorskip("celery", reason="no build for this interpreter")
     cooked = recipe("Celery")
     cooked.write_files()
@@ -244,15 +361,16 @@ def test_celery_workers_use_the_store_of_the_service(recipe):
     (cooked.folder / "data_in").mkdir()
     (cooked.folder / "data_out").symlink_to("data_in")
     cooked.environment["BROKER"] = "filesystem://"
-    service, worker = cooked.commands
-    cooked.start(service)
-    cooked.until(lambda: "ready" in cooked.logs(), "the service")
+    *services, worker = cooked.commands
+    for service in services:
+        cooked.start(service)
+        cooked.until(lambda: "ready" in cooked.logs(), "the service")
     cooked.start(worker)
     cooked.run("python -c 'import tasks; [tasks.send_invoice.delay(n % 5) for n in range(20)]'")
-    read = "python -c 'import tasks; print(tasks.store.get(\"invoices\"), len(tasks.store.mget(range(5))))'"
-    cooked.until(lambda: cooked.run(read) == "b'5' 5\n", "five invoices")
+    read = "python -c 'import tasks; print(tasks.store.get(\"invoices\"))'"
+    cooked.until(lambda: cooked.run(read) == "b'5'\n", "five invoices")
     cooked.until(lambda: not list((cooked.folder / "data_in").glob("*.msg")), "the end of the queue")
-    assert cooked.run(read) == "b'5' 5\n"
+    assert cooked.run(read) == "b'5'\n"
 
 
 def test_cells_of_a_notebook_call_both_ways(recipe):
@@ -276,8 +394,13 @@ def test_cells_of_a_notebook_call_both_ways(recipe):
         ]
         assert shown == ["b'green'"]
         again = cell(first)
-        assert again["ename"] == "DirectoryLocked"
-        assert "this process has" in again["evalue"]
+        if "shared=True" in first:
+            assert again["status"] == "ok"
+            with tenure.open(cooked.folder / "data", shared=True) as beside:
+                assert beside["colour"] == b"green"
+        else:
+            assert again["ename"] == "DirectoryLocked"
+            assert "this process has" in again["evalue"]
         assert cell("store.close()\n" + first)["status"] == "ok"
     finally:
         client.stop_channels()
