@@ -33,6 +33,9 @@ def __getattr__(name: str) -> Any:
 
         return connect
     if name in {"Store", "open"}:
+        from tenure._installation import require_compiled_core
+
+        require_compiled_core()
         from tenure.coordinator import store
 
         return getattr(store, name)

@@ -11,4 +11,7 @@ from functools import partial
 
 __all__ = ["now_s"]
 
-now_s = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+if hasattr(time, "clock_gettime"):  # on macOS, the monotonic clock counts a suspend
+    now_s = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+else:  # and so it does on Windows
+    now_s = partial(time.monotonic)

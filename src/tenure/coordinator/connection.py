@@ -22,7 +22,11 @@ DIAL_S = 2.0
 GREET_S = 5.0  # a member that accepts connections and never answers costs no more; the next one is asked
 LOOK_S = 1.0  # between two looks at the clock while an answer is awaited: a wait does not count the time of a suspend
 # A machine that is gone says nothing, and a lock may be waited for without a limit: 30 s until that is noticed.
-KEEPALIVE = ((socket.TCP_KEEPIDLE, 15), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 3))
+KEEPALIVE = [
+    (getattr(socket, name), value)
+    for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
+    if hasattr(socket, name)
+]
 MOST_LINE = 1 << 16
 SENT_AT_ONCE = 1 << 13  # bytes that the system takes without waiting for the member
 
@@ -36,7 +40,8 @@ def leave_them_to_the_parent() -> None:
     connections.clear()
 
 
-os.register_at_fork(after_in_child=leave_them_to_the_parent)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=leave_them_to_the_parent)
 
 
 class Connection:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure.engine.installation import has_compiled_core
+from tenure._installation import has_compiled_core
 
 if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode

@@ -39,7 +39,8 @@ def begin_anew() -> None:
     process = Process()
 
 
-os.register_at_fork(after_in_child=begin_anew)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=begin_anew)
 
 
 class PerProcess(Generic[T]):

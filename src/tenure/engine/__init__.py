@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tenure._installation import require_compiled_core
 from tenure.engine.protocol import (
     Change,
     Engine,
@@ -57,6 +58,7 @@ def __getattr__(name: str) -> Any:
 
         return Lease
     if name == "NativeEngine":
+        require_compiled_core()
         from tenure.engine.native import NativeEngine
 
         return NativeEngine

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib.util import find_spec
 
-__all__ = ["NO_CORE", "has_compiled_core"]
+__all__ = ["has_compiled_core", "require_compiled_core"]
 
 NO_CORE = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "
@@ -19,3 +19,9 @@ def has_compiled_core() -> bool:
         return find_spec("tenure._store.machine") is not None
     except ModuleNotFoundError:
         return False
+
+
+def require_compiled_core() -> None:
+    """Raise an `ImportError` that says how to get a member, if this installation cannot run one."""
+    if not has_compiled_core():
+        raise ImportError(NO_CORE, name="tenure._core")
