@@ -1,8 +1,7 @@
 """Modules that import each other in a circle, compiled ones (`cimport`, a `.pxd` of their own) and Python ones.
 
 `make lint` runs it. Every import counts, also one within a function or for annotations alone: a reader of one module
-of a circle has to know them all. `known_circles.txt` lists the circles of today, a line for each. The list only gets
-shorter: a new circle is an error, and so is a line whose circle was cut or has lost a module.
+of a circle has to know them all.
 """
 
 from __future__ import annotations
@@ -13,8 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from compiled_sources import PACKAGES, SOURCES, imported_names, module_name
-
-KNOWN = Path(__file__).with_name("known_circles.txt")
 
 
 def python_name(path: Path, root: Path) -> str:
@@ -70,24 +67,8 @@ def circles(graph: Mapping[str, set[str]]) -> set[frozenset[str]]:
     }
 
 
-def complaints(found: set[frozenset[str]], known: set[frozenset[str]]) -> list[str]:
-    """What to do, a line for each difference."""
-    said = []
-    for circle in sorted(found - known, key=sorted):
-        shrunk = any(circle < other for other in known)
-        advice = "its line can name fewer modules now" if shrunk else "a new circle, to be cut"
-        said.append(f"{advice}: {' '.join(sorted(circle))}")
-    gone = sorted((circle for circle in known - found if not any(other < circle for other in found)), key=sorted)
-    said.extend(f"no circle any more, its line can go: {' '.join(sorted(circle))}" for circle in gone)
-    return said
-
-
-def read_known(text: str) -> set[frozenset[str]]:
-    return {frozenset(line.split()) for line in text.splitlines() if line and not line.startswith("#")}
-
-
 if __name__ == "__main__":
-    said = complaints(circles(uses()), read_known(KNOWN.read_text()))
-    for line in said:
-        print(f"{KNOWN.name}: {line}", file=sys.stderr)
-    sys.exit(bool(said))
+    found = circles(uses())
+    for circle in sorted(map(sorted, found)):
+        print(f"these modules import each other in a circle: {' '.join(circle)}", file=sys.stderr)
+    sys.exit(bool(found))

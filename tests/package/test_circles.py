@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from circles import circles, complaints, read_known, uses
+from circles import circles, uses
 
 
 @pytest.fixture
@@ -42,17 +42,3 @@ def test_a_circle_may_close_within_a_function_or_for_an_annotation(house):
 
 def test_compiled_and_python_modules_form_one(house):
     assert house(a_pyx="import tenure.b", b_py="import tenure.a") == {("tenure.a", "tenure.b")}
-
-
-@pytest.mark.parametrize(
-    ("known", "said"),
-    [
-        ("# one\na b c", []),
-        ("", ["a new circle, to be cut: a b c"]),
-        ("a b", ["a new circle, to be cut: a b c", "no circle any more, its line can go: a b"]),
-        ("a b c d", ["its line can name fewer modules now: a b c"]),
-        ("a b c\nd e", ["no circle any more, its line can go: d e"]),
-    ],
-)
-def test_the_list_of_known_circles_is_exact(known, said):
-    assert complaints({frozenset("abc")}, read_known(known)) == said

@@ -65,13 +65,17 @@ cdef void lease_open(Raft* r) noexcept nogil:
     r.lease_generation = 0 if r.lease == NULL else lease_generation(r.lease)
 
 
-cdef void lease_withdraw(Raft* r) noexcept nogil:
+cdef void invalidate_dependents(Raft* r) noexcept nogil:
     cdef size_t i
+    for i in range(r.dependents.size):
+        lease_invalidate(r.dependents.data[i])
+
+
+cdef void lease_withdraw(Raft* r) noexcept nogil:
     r.lease_cleared = True
     if r.lease != NULL:
         lease_invalidate(r.lease)
-    for i in range(r.dependents.size):
-        lease_invalidate(r.dependents.data[i])
+    invalidate_dependents(r)
 
 
 cdef void next_generation(Raft* r) noexcept nogil:
@@ -86,12 +90,10 @@ cdef void next_generation(Raft* r) noexcept nogil:
 
 
 cdef void lease_suspend(Raft* r) noexcept nogil:
-    cdef size_t i
     r.lease_suspended = True
     if r.lease != NULL and r.role == LEADER and not r.lease_cleared:
         next_generation(r)
-    for i in range(r.dependents.size):
-        lease_invalidate(r.dependents.data[i])
+    invalidate_dependents(r)
 
 
 cdef bint lease_add_dependent(Raft* r, LeaseWord* word) noexcept nogil:
@@ -265,3 +267,4 @@ cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil:
     if not guard_on(r.config.guards_off, GUARD_JOINT):
         return
     next_generation(r)
+    invalidate_dependents(r)

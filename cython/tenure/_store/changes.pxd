@@ -5,6 +5,30 @@ from libc.stdint cimport uint32_t, uint64_t
 from tenure._store.codec cimport Reader
 from tenure._store.node cimport Key
 
+cdef enum:
+    ALL_DATABASES = 0xFF        # of flush: those that clients choose from
+    MOST_VALUE = 1 << 29        # bytes, as with Redis: what any build may have stored
+
+cdef enum Effect:
+    # The numbers stand in logs: none is ever given another meaning.
+    EFFECT_ATOMIC_WRITE = 1
+    EFFECT_TIME = 2             # ms
+    EFFECT_STRING = 3           # database, key, instant, value
+    EFFECT_DROP = 4             # database, key
+    EFFECT_END = 5              # database, key, instant
+    EFFECT_SPLICE = 6           # database, key, at, how many bytes go, those that come
+    EFFECT_ELEMENT = 7          # database, key, type, element's key, value
+    EFFECT_LOSE = 8             # database, key, element's key without what stands in front
+    EFFECT_MOVE = 9             # database, key, database, key: what stood there goes
+    EFFECT_COPY = 10            # the same, and it stays where it was
+    EFFECT_FLUSH = 11           # database or ALL_DATABASES
+    EFFECT_SWAP = 12            # database, database
+    EFFECT_MESSAGE = 13         # kind, channel, text: told where it is applied, and changes nothing
+    # From here on builds differ: each of these is written only once every member knows it (`Head.kinds`).
+    EFFECT_MORE = 14            # element's key, value: into the collection of the ELEMENT or MORE right before it
+    EFFECT_DATE = 15            # offset of the date, as `offset_number` has it
+    EFFECT_KINDS = 16
+
 cdef struct Change:
     # One effect as it was read.
     uint32_t kind

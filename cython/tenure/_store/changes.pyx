@@ -1,11 +1,6 @@
 """See `changes.pxd`."""
 
 from tenure._store.codec cimport take_bytes, take_number
-from tenure._store.effects cimport (
-    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH,
-    EFFECT_KINDS, EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP,
-    EFFECT_TIME, MOST_VALUE,
-)
 from tenure._store.elements cimport TYPE_STREAM, TYPE_STRING, front_bytes
 from tenure._store.node cimport DATABASES
 

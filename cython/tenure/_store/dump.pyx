@@ -8,10 +8,10 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memmove, memset
 
+from tenure._store.changes cimport MOST_VALUE
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport (
-    MOST_VALUE, drop_element, end_of, key_find, head_release, offset_number, offset_of, put_element,
-    put_string, set_end, state_digest,
+    drop_element, end_of, head_release, key_find, offset_number, offset_of, put_element, put_string, set_end, state_digest,
 )
 from tenure._store.elements cimport (
     TYPE_STREAM, TYPE_STRING, Element, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,

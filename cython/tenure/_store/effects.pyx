@@ -4,7 +4,11 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
-from tenure._store.changes cimport Change, take_change
+from tenure._store.changes cimport (
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH,
+    EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, Change,
+    take_change,
+)
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number
 from tenure._store.elements cimport (
     TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count, elements_digest, front_bytes, is_packed,

@@ -5,7 +5,7 @@ ever, on every member.
 """
 
 cimport cython
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
@@ -13,15 +13,15 @@ from tenure._store.effects cimport end_of
 from tenure._store.elements cimport (
     TYPE_STRING, Element, Walk, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport BY_KEY, DATABASES, FRONT_BYTES, Item, Key, Root, item_key
-from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of, read_string, string_of
+from tenure._store.node cimport BY_KEY, FRONT_BYTES, Item, Key, Root, item_key
+from tenure._store.reading cimport (
+    EXPIRY_PASSED, Held, View, expiry_state_of, held_get, is_ours, key_of, string_of, view_check, view_hold,
+)
 from tenure._store.space cimport swapped64
-from tenure._store.store cimport store_time_ms
+from tenure._store.store cimport group_time_ms
 from tenure._store.tree cimport (
     Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count, tree_rank,
 )
-from tenure._store.versions cimport Hold, hold_end, versions_hold, versions_unpin
 
 cdef enum:
     PAGE_BYTES = 1 << 18
@@ -49,32 +49,25 @@ cdef dict describe_item(const char* base, const Item* item, uint32_t most_bytes)
 
 
 @cython.final
-@cython.no_gc_clear             # its end needs the machine, also as part of a cycle that is collected
+@cython.no_gc_clear             # its end needs the view, also as part of a cycle that is collected
 cdef class Snapshot:
-    """The newest committed state of a machine, held until this object goes. Fence first."""
-    cdef KeyValueMachine machine
-    cdef Hold* hold
+    """The newest committed state of a view, held until this object goes. Fence first."""
+    cdef View view              # None until the state is held
+    cdef Held held
     cdef const char* base
 
-    def __cinit__(self, KeyValueMachine machine not None):
-        cdef int32_t slot
-        cdef const Root* root = machine.pin(&slot, 0)
-        self.machine = machine
-        self.base = machine.store.versions.base
-        self.hold = versions_hold(machine.store.versions, root)
-        versions_unpin(machine.store.versions, slot)
-        if self.hold == NULL:
-            raise MemoryError("no memory for a snapshot")
+    def __cinit__(self, View view not None):
+        view_hold(view, &self.held)
+        self.view = view
+        self.base = view.base
 
     def __dealloc__(self):
-        if self.hold != NULL and self.machine.is_ours():
-            hold_end(self.machine.store.versions, self.hold)
+        if self.view is not None and is_ours(self.view):
+            self.view.end_hold(&self.held)
 
     cdef const Root* root(self, uint32_t database) except NULL:
-        self.machine.check()
-        if database >= DATABASES:
-            raise ValueError(f"there is no database {database}")
-        return &self.hold.root
+        view_check(self.view, database)
+        return &self.held.root
 
     @property
     def version(self) -> int:
@@ -97,13 +90,13 @@ cdef class Snapshot:
         after.size = FRONT_BYTES
         cursor_seek(&c, self.base, root.databases[database].ends, after)
         item = cursor_item(&c)
-        return item == NULL or end_of(item) > store_time_ms(self.machine.store)
+        return item == NULL or end_of(item) > group_time_ms(self.view.shared)
 
     def get(self, bytes key not None, uint32_t database=0):
         """The value of a key, or None. InvalidArgument: it is a collection."""
         cdef Key name
         key_of(key, &name)
-        return read_string(self.machine.store, self.root(database), database, name, True)
+        return held_get(self.view, self.root(database), database, name)
 
     def count(self, bytes first not None, bytes end, uint32_t database=0) -> int:
         """How many keys there are in first <= key < end (None: to the end), with those that have ended."""
@@ -178,7 +171,7 @@ cdef class Snapshot:
         """
         cdef uint32_t tree = self.root(database).databases[database].keys
         cdef uint64_t _number, count = self.count(first, end, database)
-        cdef int64_t end_ms, now_ms = store_time_ms(self.machine.store)
+        cdef int64_t end_ms, now_ms = group_time_ms(self.view.shared)
         cdef Key low
         cdef Cursor c
         cdef list found = []

@@ -14,35 +14,48 @@ struct Journal {
     std::atomic<uint32_t> holders{1};
     alignas(64) std::atomic<uint64_t> oldest;   // words since the beginning: what is behind it is there
     std::atomic<uint64_t> newest;
+    std::atomic<uint64_t> version;              // of the state to which the records up to `newest` lead
     std::atomic<uint32_t> readers;              // who want to be woken
     Wakeup wakeup;
-    std::atomic<uint64_t>* words;
+    uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;
+
+    std::atomic<uint64_t>* words() const noexcept {
+        return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
+    }
 };
 
 inline Journal* journal_make(uint64_t words) noexcept {
     Journal* j = new (std::nothrow) Journal();
     if (j == nullptr) return nullptr;
-    j->words = static_cast<std::atomic<uint64_t>*>(std::calloc(words, sizeof(uint64_t)));  // pages come as they are written
-    j->mask = words - 1;
-    if (j->words == nullptr) {
+    void* ring = std::calloc(words, sizeof(uint64_t));  // pages come as they are written
+    if (ring == nullptr) {
         delete j;
         return nullptr;
     }
+    j->distance = reinterpret_cast<uintptr_t>(ring) - reinterpret_cast<uintptr_t>(j);
+    j->mask = words - 1;
+    return j;
+}
+
+inline Journal* journal_make_at(void* memory, uint64_t words) noexcept {
+    Journal* j = new (memory) Journal();
+    j->distance = sizeof(Journal);
+    j->mask = words - 1;
     return j;
 }
 
 inline void journal_unmake(Journal* j) noexcept {
-    if (j != nullptr) std::free(j->words);
+    if (j != nullptr) std::free(j->words());
     delete j;
 }
 
 // relaxed: `newest` publishes them, and `oldest` tells when they are gone
 inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
-    return j->words[at & j->mask].load(std::memory_order_relaxed);
+    return j->words()[at & j->mask].load(std::memory_order_relaxed);
 }
 inline void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept {
-    j->words[at & j->mask].store(word, std::memory_order_relaxed);
+    j->words()[at & j->mask].store(word, std::memory_order_relaxed);
 }
 
 // Before anything from `oldest` on is written over, and after anything was read: a reader of a new word sees the new `oldest`.

@@ -21,6 +21,7 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
         atomic[uint32_t] holders
         atomic[uint64_t] oldest
         atomic[uint64_t] newest
+        atomic[uint64_t] version
         atomic[uint32_t] readers
         Wakeup wakeup
 
@@ -37,7 +38,12 @@ cdef enum JournalCode:
     JOURNAL_GONE = 2            # what was there is forgotten
     JOURNAL_NO_MEMORY = 3
 
-cdef Journal* journal_new() noexcept nogil             # with one holder; null without memory
+cdef inline uint64_t journal_bytes() noexcept nogil:
+    return sizeof(Journal) + 8 * JOURNAL_WORDS
+
+# An empty journal behind `version`, with one holder; null without memory. `memory` is null, or `journal_bytes()` that the
+# caller owns and that outlive every holder.
+cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
 cdef void journal_retain(Journal* j) noexcept nogil
 cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; null is fine
 
@@ -45,7 +51,7 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; 
 
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
 # The state was replaced by another: nothing of before leads to it.
-cdef void journal_restart(Journal* j) noexcept nogil
+cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # ---- any thread
 

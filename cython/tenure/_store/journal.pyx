@@ -1,13 +1,16 @@
 """See `journal.pxd`."""
 
 from libc.string cimport memcpy
-from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_seq_cst
+from libcpp.atomic cimport (
+    memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
+)
 
 from tenure._core.wakeup cimport wakeup_notify
 
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
     Journal* journal_make(uint64_t words) noexcept
+    Journal* journal_make_at(void* memory, uint64_t words) noexcept
     void journal_unmake(Journal* j) noexcept
     uint64_t journal_word(const Journal* j, uint64_t at) noexcept
     void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept
@@ -18,8 +21,13 @@ cdef enum:
     HEAD_WORDS = 3
 
 
-cdef Journal* journal_new() noexcept nogil:
-    return journal_make(JOURNAL_WORDS)
+cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
+    cdef Journal* j = journal_make(JOURNAL_WORDS) if memory == NULL else journal_make_at(memory, JOURNAL_WORDS)
+    if j != NULL:
+        j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has it yet
+    if memory != NULL:
+        journal_retain(j)                               # never released: the memory is the caller's
+    return j
 
 
 cdef void journal_retain(Journal* j) noexcept nogil:
@@ -35,25 +43,26 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
     return HEAD_WORDS + (size + 7) // 8
 
 
-cdef void publish(Journal* j, uint64_t newest) noexcept nogil:
-    # seq_cst: who begins to wait says so, and then looks once more; one of us sees the other
-    j.newest.store(newest, memory_order_seq_cst)
+cdef void publish(Journal* j, uint64_t newest, uint64_t version) noexcept nogil:
+    j.newest.store(newest, memory_order_release)        # release: the words before it
+    # seq_cst: a thread that begins to wait says so, and then looks once more; one of us sees the other
+    j.version.store(version, memory_order_seq_cst)
     if j.readers.load(memory_order_seq_cst):
         wakeup_notify(&j.wakeup)
 
 
-cdef void journal_restart(Journal* j) noexcept nogil:
+cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
     # relaxed: our own word. A reader that stood at the end did not see this
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
-    publish(j, newest)
+    publish(j, newest, version)
 
 
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
     cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
     cdef uint64_t end = at + words_of(size), i, word
     if words_of(size) > JOURNAL_WORDS // 2:
-        journal_restart(j)
+        journal_restart(j, behind)
         return
     if end - oldest > JOURNAL_WORDS:
         while end - oldest > JOURNAL_WORDS:
@@ -70,14 +79,14 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
         word = 0
         memcpy(&word, entry + size // 8 * 8, size % 8)
         journal_set_word(j, at + size // 8, word)
-    publish(j, end)
+    publish(j, end, behind)
 
 
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil:
     cdef uint64_t i, word
     if not journal_was_there(j, at):
         return JOURNAL_GONE
-    if at == j.newest.load(memory_order_acquire):       # acquire: the words before it
+    if at >= j.newest.load(memory_order_acquire):       # acquire: the words before it
         return JOURNAL_END if journal_was_there(j, at) else JOURNAL_GONE
     into.before = journal_word(j, at)
     into.behind = journal_word(j, at + 1)

@@ -8,43 +8,46 @@ Each call takes a fence of its own and only then pins a state:
     lease word -> clock -> comparison -> applied index (acquire) -> state
 
 The machine publishes a state before its applied index, so the state is at least as new as that index, which covers whatever
-anybody was told before the call began. Nothing is checked after the lookup, and nothing has to be: the instant of the
+anybody was told before the call began. The lease need not be checked again after the lookup: the instant of the
 comparison lies within the call, and at that instant the answer was true. So a thread may stand still between any two steps.
 """
 
-from libc.stdint cimport UINT32_MAX, int32_t, uint32_t
-
-from cpython.unicode cimport PyUnicode_AsUTF8AndSize
+cimport cython
 
 from tenure._core.closable_fence cimport ClosableFence, covers
+from tenure._store.attached cimport Reader, reader_fence
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport Key, Root
-from tenure._store.reading cimport read_string, read_ttl
-from tenure._store.versions cimport versions_unpin
+from tenure._store.node cimport Key
+from tenure._store.reading cimport View, reads_key, view_get, view_get_many, view_ttl_ms
 
-from tenure._store.reading import UNDECIDED
+from tenure._store.reading import Answer
 
-
-cdef bint reads_key(object key, Key* name) except -1:
-    """Points into `key`. False: it is of another type, or wrong, which the general way says."""
-    cdef Py_ssize_t size = 0
-    if type(key) is bytes:
-        name.bytes = <bytes>key
-        size = len(<bytes>key)
-    elif type(key) is str:
-        try:
-            name.bytes = PyUnicode_AsUTF8AndSize(key, &size)
-        except UnicodeEncodeError:
-            return False
-    else:
-        return False
-    name.size = <uint32_t>size
-    return size <= <Py_ssize_t>UINT32_MAX
+cdef object UNDECIDED = Answer.UNDECIDED
 
 
 cdef bint is_usual(object timeout) noexcept:
     """A lease makes nobody wait, so it need only be what the general way would take."""
     return timeout is None or type(timeout) is float or type(timeout) is int
+
+
+@cython.final
+cdef class ReaderCell:
+    """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
+    cdef Reader current
+    cdef object __weakref__
+
+    cdef inline Reader load(self):
+        with cython.critical_section(self):
+            return self.current
+
+    @property
+    def reader(self):
+        return self.load()
+
+    @reader.setter
+    def reader(self, Reader reader):
+        with cython.critical_section(self):
+            self.current, reader = reader, self.current     # the former one is unmapped outside the lock
 
 
 cdef class LeaseReads:
@@ -53,34 +56,41 @@ cdef class LeaseReads:
     What ends in `_now` gives UNDECIDED where only the general way knows: no lease covers this instant, clocks dispute whether a
     key has ended, or an argument is of an unusual type or wrong.
     """
-    cdef ClosableFence fence        # None: everything goes the general way
-    cdef KeyValueMachine machine
+    cdef ClosableFence fence        # with `view`, in the member's own process
+    cdef View view
+    cdef ReaderCell cell            # in an attached process
 
     def __init__(self, ClosableFence fence, machine):
-        """Without a `fence`, what `machine` is does not matter."""
+        """Without a `fence`, everything goes the general way unless `machine` is a `ReaderCell`."""
         if fence is not None:
-            self.machine = <KeyValueMachine?>machine
+            self.view = (<KeyValueMachine?>machine).view
             self.fence = fence
+        elif isinstance(machine, ReaderCell):
+            self.cell = machine
 
-    cdef bint is_covered(self, timeout) noexcept:
-        return self.fence is not None and is_usual(timeout) and covers(self.fence)
+    cdef inline View fenced_view(self, timeout):
+        """The view to read from if a lease covers this instant, else None."""
+        cdef Reader reader
+        if not is_usual(timeout):
+            return None
+        if self.fence is not None:
+            return self.view if covers(self.fence) else None
+        if self.cell is None:
+            return None
+        reader = self.cell.load()
+        return reader if reader is not None and reader_fence(reader) >= 0 else None
 
-    cdef object look_now(self, key, timeout):
-        cdef int32_t slot
+    cdef inline object look_now(self, key, timeout):
         cdef Key name
-        cdef const Root* root
-        if not reads_key(key, &name) or not self.is_covered(timeout):
-            return UNDECIDED
-        root = self.machine.pin(&slot, 0)
-        try:
-            return read_string(self.machine.store, root, 0, name, False)
-        finally:
-            versions_unpin(self.machine.store.versions, slot)
+        cdef View view = self.fenced_view(timeout)
+        return view_get(view, 0, name, False) if view is not None and reads_key(key, &name) else UNDECIDED
 
-    def get(self, key, *, timeout=None):
-        """The value of `key`, None without one."""
+    def get(self, key, default=None, *, timeout=None):
+        """The value of `key`, or `default` if it has none."""
         value = self.look_now(key, timeout)
-        return self._get_generally(key, timeout) if value is UNDECIDED else value
+        if value is UNDECIDED:
+            value = self._get_generally(key, timeout)
+        return default if value is None else value
 
     def _get_now(self, key, timeout):
         """What `get` returns."""
@@ -88,39 +98,19 @@ cdef class LeaseReads:
 
     def _get_many_now(self, keys, timeout):
         """The values of several keys at one instant."""
-        cdef int32_t slot
         cdef Key name
-        cdef const Root* root
-        cdef list wanted, found = []
-        if type(keys) is not list and type(keys) is not tuple:
+        cdef View view = self.fenced_view(timeout)
+        cdef tuple wanted
+        if view is None or (type(keys) is not list and type(keys) is not tuple):
             return UNDECIDED
-        wanted = list(keys)             # which nobody else changes
+        wanted = tuple(keys)            # which nobody else changes
         for key in wanted:
             if not reads_key(key, &name):
                 return UNDECIDED
-        if not self.is_covered(timeout):
-            return UNDECIDED
-        root = self.machine.pin(&slot, 0)
-        try:
-            for key in wanted:
-                reads_key(key, &name)
-                value = read_string(self.machine.store, root, 0, name, False)
-                if value is UNDECIDED:
-                    return UNDECIDED
-                found.append(value)
-            return found
-        finally:
-            versions_unpin(self.machine.store.versions, slot)
+        return view_get_many(view, 0, wanted, False)
 
     def _left_ms_now(self, key, timeout):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""
-        cdef int32_t slot
         cdef Key name
-        cdef const Root* root
-        if not reads_key(key, &name) or not self.is_covered(timeout):
-            return UNDECIDED
-        root = self.machine.pin(&slot, 0)
-        try:
-            return read_ttl(self.machine.store, root, 0, name, False)
-        finally:
-            versions_unpin(self.machine.store.versions, slot)
+        cdef View view = self.fenced_view(timeout)
+        return view_ttl_ms(view, 0, name, False) if view is not None and reads_key(key, &name) else UNDECIDED

@@ -41,10 +41,9 @@ cdef bint while_paused_in(Store* store, const char* request, uint32_t size, Vec[
 
 
 cdef class KeyValueMachine(EarlierMachine):
-    cdef Store* store           # a holder of its own: reads go on after a host has taken the machine over
+    cdef readonly object view   # a `LocalView`, untyped so that this file's users do not depend on `reading.pxd`
+    cdef Store* store           # held by the view: reads go on after a host has taken the machine over
     cdef Journal* journal       # the same of what was applied lately
-    cdef uint32_t generation    # of processes: a forked child does not touch its parent's store
-    cdef int open(self, Store* store) except -1     # takes over one of its holders, in place of what it had
-    cdef bint is_ours(self) noexcept        # False in a forked child
-    cdef int check(self) except -1
+    # Takes over one holder of `store`, in place of what it had. `journal_memory`: as `journal_new` takes it.
+    cdef int open(self, Store* store, void* journal_memory=*) except -1
     cdef const Root* pin(self, int32_t* slot, uint32_t database) except NULL

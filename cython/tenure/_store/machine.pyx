@@ -5,8 +5,6 @@ beside it, after a fence: a read pins the newest committed state, looks, copies,
 costs less than to give it away.
 """
 
-import os
-
 cimport cython
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memset
@@ -20,26 +18,29 @@ from tenure._store.blocked_requests cimport (
     BY_ID, BlockedRequests, WaitedKey, Waiter, blocked_drop, blocked_forget, blocked_name, blocked_name_late, blocked_pass,
     blocked_signalled,
 )
+from tenure._store.changes cimport EFFECT_KINDS, MOST_VALUE
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end,
     load_feed, load_free, load_new,
 )
-from tenure._store.effects cimport EFFECT_KINDS, MOST_VALUE, effects_check, end_of, key_find, state_digest
+from tenure._store.effects cimport effects_check, end_of, key_find
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport Journal, journal_add, journal_new, journal_release, journal_restart, journal_retain
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
-from tenure._store.reading cimport key_of, read_string, read_ttl, string_of
+from tenure._store.reading cimport (
+    View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
+)
 from tenure._store.store cimport (
     APPLIED, Listener, store_apply, store_digest, store_entry, store_follow, store_lead, store_listen, store_listen_no_more,
     store_logged, store_new, store_refused, store_release, store_retain, store_atomic_write,
-    store_expire, store_follow_date, store_set_clock, store_time_ms, date_of,
+    store_expire, store_follow_date, store_set_clock, date_of,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
 
-from tenure._store.reading import UNDECIDED
-from tenure.errors import ForkedProcess, InvalidArgument
+from tenure._store.held_state import Snapshot
+from tenure.errors import InvalidArgument
 
 cdef enum:
     COLLECTED_KEYS = 200        # of one unit
@@ -134,7 +135,7 @@ cdef int machine_load_adopt(void* self, void* load) noexcept nogil:
     cdef Store* s = <Store*>self
     if not load_adopt(<Load*>load, s.versions):
         return MACHINE_NO_MEMORY
-    journal_restart(journal_of(s))
+    journal_restart(journal_of(s), s.versions.committed)
     return MACHINE_OK
 
 
@@ -341,18 +342,8 @@ evaluation.tidy = machine_tidy
 
 # ------------------------------------------------------------------------------------------------------------- Python
 
-cdef uint32_t generation = 0
-
-
-def _forked() -> None:
-    global generation
-    generation += 1
-
-
-os.register_at_fork(after_in_child=_forked)
-
-
 @cython.final
+@cython.no_gc_clear             # `store` and `journal` are valid only as long as `view`
 cdef class KeyValueMachine(EarlierMachine):
     """The key-value store of one group.
 
@@ -366,23 +357,23 @@ cdef class KeyValueMachine(EarlierMachine):
     """
 
     def __cinit__(self, *, seed: tuple[int, int] | None = None):
-        self.generation = generation
         self.open(store_new(0))
 
-    cdef int open(self, Store* store) except -1:
+    cdef int open(self, Store* store, void* journal_memory=NULL) except -1:
         cdef StateMachine former = self.take()
         cdef Listener listener
         if former.self != NULL:
             former.release(former.self)
-        journal_release(self.journal)
-        store_release(self.store)
+        if store == NULL:
+            raise MemoryError("no memory for a store")
         self.store = store
-        self.journal = journal_new()
+        self.journal = journal_new(store.versions.committed, journal_memory)
+        self.view = local_view(store, self.journal)
         memset(&listener, 0, sizeof(listener))
         listener.self = self.journal
         listener.tell = hear_nothing
         listener.count = count_nobody
-        if store == NULL or self.journal == NULL or not store_listen(store, &listener):
+        if self.journal == NULL or not store_listen(store, &listener):
             raise MemoryError("no memory for a store")
         journal_retain(self.journal)
         self.machine.self = store_retain(self.store)
@@ -400,70 +391,29 @@ cdef class KeyValueMachine(EarlierMachine):
         self.machine.evaluation = &evaluation
         return 0
 
-    def __dealloc__(self):
-        journal_release(self.journal)
-        if self.is_ours():          # else it has a holder for ever: the child's, who would free it under its parent
-            store_release(self.store)
-
-    cdef bint is_ours(self) noexcept:
-        return self.generation == generation
-
-    cdef int check(self) except -1:
-        if not self.is_ours():
-            raise ForkedProcess("this process is a fork: the store belongs to its parent")
-        return 0
-
     cdef const Root* pin(self, int32_t* slot, uint32_t database) except NULL:
-        self.check()
-        if database >= DATABASES:
-            raise ValueError(f"there is no database {database}")
+        view_check(<View>self.view, database)
         return versions_pin(self.store.versions, slot)
 
     def get(self, bytes key not None, bint settled=True, uint32_t database=0, *, now_ms: int | None = None):
         """The value of a key, None without one; UNDECIDED only with `settled=False`."""
-        cdef int32_t slot
         cdef Key name
-        cdef const Root* root
         if now_ms is not None:
             return self.get_many([key], settled, database, now_ms=now_ms)[0]
         key_of(key, &name)
-        root = self.pin(&slot, database)
-        try:
-            return read_string(self.store, root, database, name, settled)
-        finally:
-            versions_unpin(self.store.versions, slot)
+        return view_get(<View>self.view, database, name, settled)
 
     def get_many(self, list keys not None, bint settled=True, uint32_t database=0, *, now_ms: int | None = None):
         """The values of several keys at one instant; with `settled=False` UNDECIDED when one of them is."""
-        cdef int32_t slot
-        cdef Key name
-        cdef const Root* root
         if now_ms is not None:
             return [None if one is None else one[0] for one in self.held(keys, now_ms, database)]
-        root = self.pin(&slot, database)
-        found = []
-        try:
-            for key in keys:
-                key_of(<bytes?>key, &name)
-                value = read_string(self.store, root, database, name, settled)
-                if value is UNDECIDED:
-                    return UNDECIDED
-                found.append(value)
-            return found
-        finally:
-            versions_unpin(self.store.versions, slot)
+        return view_get_many(<View>self.view, database, tuple(keys), settled)
 
     def life(self, bytes key not None, bint settled=True, uint32_t database=0):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key; UNDECIDED as with `get`."""
-        cdef int32_t slot
         cdef Key name
-        cdef const Root* root
         key_of(key, &name)
-        root = self.pin(&slot, database)
-        try:
-            return read_ttl(self.store, root, database, name, settled)
-        finally:
-            versions_unpin(self.store.versions, slot)
+        return view_ttl_ms(<View>self.view, database, name, settled)
 
     cdef list held(self, list keys, object now_ms, uint32_t database=0):
         cdef const char* base = self.store.versions.base
@@ -524,55 +474,32 @@ cdef class KeyValueMachine(EarlierMachine):
 
     def hold(self):
         """The newest committed state, for as long as the object that is returned: a `tenure._store.held_state.Snapshot`."""
-        from tenure._store.held_state import Snapshot
-
-        return Snapshot(self)
+        return Snapshot(self.view)
 
     def count(self, uint32_t database=0) -> int:
         """How many keys there are; those that have ended until they are removed."""
-        cdef int32_t slot
-        cdef const Root* root = self.pin(&slot, database)
-        cdef uint64_t count = tree_count(self.store.versions.base, root.databases[database].keys)
-        versions_unpin(self.store.versions, slot)
-        return count
+        return self.view.count(database)
 
     @property
     def state_hash(self) -> int:
         """Equal on all members that have applied the same entries."""
-        cdef int32_t slot
-        cdef const Root* root = self.pin(&slot, 0)
-        cdef uint64_t digest = state_digest(root)
-        versions_unpin(self.store.versions, slot)
-        return digest
+        return self.view.state_hash
 
     @property
     def version(self) -> int:
         """How many units have made the committed state; the same on all members that have applied the same entries."""
-        cdef int32_t slot
-        cdef uint64_t version = self.pin(&slot, 0).version
-        versions_unpin(self.store.versions, slot)
-        return version
+        return self.view.version
 
     @property
     def index(self) -> int:
         """The last entry of the log that changed it."""
-        cdef int32_t slot
-        cdef uint64_t index = self.pin(&slot, 0).index
-        versions_unpin(self.store.versions, slot)
-        return index
+        return view_root(<View>self.view).index
 
     @property
     def time_ms(self) -> int:
         """The group's time, as of the committed state: what ends until then has ended."""
-        cdef int32_t slot
-        cdef uint64_t time_ms = self.pin(&slot, 0).time_ms
-        versions_unpin(self.store.versions, slot)
-        return time_ms
+        return view_root(<View>self.view).time_ms
 
     def date_ms(self) -> int:
         """The date: milliseconds since 1970 as the group sees them now. No wall clock that is wrong for a moment moves it."""
-        cdef int32_t slot
-        cdef const Root* root = self.pin(&slot, 0)
-        cdef int64_t date_ms = date_of(root, max(store_time_ms(self.store), <int64_t>root.time_ms))
-        versions_unpin(self.store.versions, slot)
-        return date_ms
+        return self.view.date_ms()

@@ -26,7 +26,7 @@ namespace tenure {
 // Addresses for `bytes`, beginning at a multiple of `align`; nothing of it is memory until it is written. Shared: a file in
 // memory that other processes may map later. `fd` is -1 where the memory is this process's own. Null: the machine refuses.
 inline char* space_map(std::size_t bytes, std::size_t align, bool shared, int* fd) noexcept {
-    *fd = shared ? memfd_create("tenure-store", MFD_CLOEXEC) : -1;
+    *fd = shared ? memfd_create("tenure-store", MFD_CLOEXEC | MFD_ALLOW_SEALING) : -1;
     if (*fd >= 0 && ftruncate(*fd, static_cast<off_t>(bytes)) != 0) {
         close(*fd);
         *fd = -1;

@@ -76,6 +76,8 @@ cdef inline uint32_t space_place(const char* base, const void* at) noexcept nogi
 # as there are addresses.
 cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil
 cdef void space_free(Space* space) noexcept nogil       # with its last space the region goes, and everything in it
+# In a forked child that did not inherit the mapping: closes its file, which would keep the memory after the parent's end.
+cdef void space_disown(Space* space) noexcept nogil
 # Another space of the same region, for one other thread; null without memory.
 cdef Space* space_beside(Space* space) noexcept nogil
 # What `other` has is `space`'s from now on; it is freed. Neither is used meanwhile.

@@ -11,6 +11,7 @@ filled a step, so it never has twice the memory that it needs, and small stores 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
+from posix.unistd cimport close
 
 
 cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
@@ -312,9 +313,15 @@ cdef Region* region_new(bint shared) noexcept nogil:
 
 cdef void region_free(Region* r) noexcept nogil:
     if r.base != NULL:
+        block_taken(r.base, <uint64_t>r.slabs_cut * SLAB_BYTES)     # AddressSanitizer's marks would outlive the mapping
         space_unmap(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, r.fd)
     free(r.slabs)
     free(r)
+
+
+cdef void space_disown(Space* s) noexcept nogil:
+    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)  # as in region_free
+    close(s.region.fd)
 
 
 cdef Space* space_of(Region* region) noexcept nogil:

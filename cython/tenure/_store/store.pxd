@@ -16,7 +16,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.effects cimport Head
 from tenure._store.node cimport Item, Key, Root
 from tenure._store.space cimport Space
-from tenure._store.versions cimport Savepoint, Versions
+from tenure._store.versions cimport Savepoint, Shared, Versions
 
 cdef struct Listener:
     # Who wants to hear messages, on the thread that changes the store.
@@ -49,7 +49,6 @@ cdef struct Store:
     Deduplication dedup
     Vec[Listener] listeners
     uint32_t holders            # a host, and readers beside it
-    int64_t ahead_ns            # of the group's time, before the lease clock: see `store_time_ms`
     int64_t differs_ms          # since when, by the group's time, wall clocks have said another date; 0 = they do not
 
 cdef enum ApplyCode:
@@ -69,6 +68,7 @@ cdef uint64_t store_digest(const Store* store) noexcept nogil      # of everythi
 
 # The group's time, by which a reader may find that a key has ended before the state says so. Any thread.
 cdef int64_t store_time_ms(const Store* store) noexcept nogil
+cdef int64_t group_time_ms(const Shared* shared) noexcept nogil    # the same in any process that maps the store
 # It is the lease clock and so much.
 cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
 # The date at that instant: Unix time as the group sees it.

@@ -11,12 +11,14 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport blob_new
 from tenure._core.clock cimport clock_now_ns, clock_wall_ms
 from tenure._store.blocked_requests cimport blocked_clear
-from tenure._store.changes cimport Change, take_change
+from tenure._store.changes cimport (
+    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
+    MOST_VALUE, Change, take_change,
+)
 from tenure._store.codec cimport Reader
 from tenure._store.effects cimport (
-    EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME, EFFECT_ATOMIC_WRITE,
-    EFFECTS_DONE, EFFECTS_FULL, MOST_VALUE, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date,
-    next_message, state_digest,
+    EFFECTS_DONE, EFFECTS_FULL, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date, next_message,
+    state_digest,
 )
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
 from tenure._store.node cimport OWN_DATABASE, Root
@@ -33,14 +35,9 @@ cdef extern from *:
     static inline bool let_go(uint32_t* holders) {
         return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: every use comes before the end
     }
-    // relaxed: a clock orders nothing
-    static inline int64_t ahead(const int64_t* word) { return __atomic_load_n(word, __ATOMIC_RELAXED); }
-    static inline void set_ahead(int64_t* word, int64_t ahead_ns) { __atomic_store_n(word, ahead_ns, __ATOMIC_RELAXED); }
     """
     void hold(uint32_t* holders) noexcept nogil
     bint let_go(uint32_t* holders) noexcept nogil
-    int64_t ahead(const int64_t* word) noexcept nogil
-    void set_ahead(int64_t* word, int64_t ahead_ns) noexcept nogil
 
 cdef enum:
     DATE_TOLERANCE_MS = 200     # of the median wall clock, before the date follows it
@@ -52,7 +49,6 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
     if s == NULL:
         return NULL
     s.holders = 1
-    s.ahead_ns = clock_wall_ms() * 1000000 - clock_now_ns()     # until a host knows better
     s.max_bytes = limit_bytes if limit_bytes else UINT64_MAX
     s.head.most_value = MOST_VALUE
     s.space = space_new(0, True)
@@ -61,6 +57,7 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
     if s.versions == NULL:
         store_release(s)
         return NULL
+    store_set_clock(s, clock_wall_ms() * 1000000 - clock_now_ns())      # until a host knows better
     return s
 
 
@@ -83,11 +80,15 @@ cdef void store_release(Store* s) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- time
 
 cdef int64_t store_time_ms(const Store* s) noexcept nogil:
-    return (clock_now_ns() + ahead(&s.ahead_ns)) // 1000000
+    return group_time_ms(s.versions.shared)
+
+
+cdef int64_t group_time_ms(const Shared* shared) noexcept nogil:
+    return (clock_now_ns() + shared.ahead_ns.load(memory_order_relaxed)) // 1000000     # relaxed: a clock orders nothing
 
 
 cdef void store_set_clock(Store* s, int64_t ahead_ns) noexcept nogil:
-    set_ahead(&s.ahead_ns, ahead_ns)
+    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: as above
 
 
 cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept nogil:

@@ -43,7 +43,7 @@ cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
     """The next 8 bytes of the key behind `skip`, as a number that orders like them; zeros where there are none."""
     cdef uint64_t x = 0
     cdef uint32_t i
-    if k.size >= skip + 8:
+    if k.size >= <uint64_t>skip + 8:
         memcpy(&x, k.bytes + skip, 8)
         return swapped64(x)
     if k.size <= skip:
@@ -175,7 +175,7 @@ cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil:
     cdef Item* item
     if root == 0:
         return NULL
-    while n.level:
+    for _ in range(n.level):    # A6: a counted descent ends even in freed memory, where nodes may form a cycle
         n = step_down(base, n, child_of(base, n, key))
     if key.size < n.skip:
         return NULL             # the prefix is compared with the rest of the key

@@ -12,17 +12,32 @@ namespace tenure {
 
 constexpr int READERS = 128;
 constexpr uint64_t NO_VERSION = ~uint64_t{0};
+constexpr uint64_t REVOKED = NO_VERSION - 1;  // in the slot of an attached process: still taken, but it protects nothing
 
 struct alignas(64) ReaderSlot {
     std::atomic<uint64_t> version{NO_VERSION};  // no state older than this is looked at; NO_VERSION: the slot is free
 };
 
+// The pins of one process.
+struct Slots {
+    std::atomic<uint32_t> used{0};  // slots from here on were never taken
+    ReaderSlot readers[READERS];
+};
+
 struct alignas(64) Shared {
     std::atomic<uint32_t> published{0};  // place of the newest Root that readers may see
     std::atomic<uint64_t> newest{0};     // its version
-    std::atomic<uint32_t> readers_used{0};  // slots from here on were never taken
-    ReaderSlot readers[READERS];
+    std::atomic<int64_t> ahead_ns{0};    // the group's time minus the lease clock
+    std::atomic<int64_t> fresh_ns{0};    // the published state was complete at this reading of the lease clock; 0 = unknown
+    std::atomic<double> slowest_rate{0};  // of the lease clock, as a share of real time
+    Slots slots;                         // of the member's own process
 };
+
+// Whether the writer has kept everything that was read under this pin so far. The fence keeps those reads before the load.
+inline bool slot_is_intact(const ReaderSlot* slot) noexcept {
+    std::atomic_thread_fence(std::memory_order_acquire);
+    return slot->version.load(std::memory_order_seq_cst) != REVOKED;
+}
 
 inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 

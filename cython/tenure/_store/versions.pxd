@@ -22,7 +22,7 @@ frees about as much as it has changed itself, so that what waits does not grow w
 rest, as much as its caller says.
 """
 
-from libc.stdint cimport int32_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
@@ -34,15 +34,23 @@ from tenure._store.space cimport Space
 cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
     const int READERS
     const uint64_t NO_VERSION
+    const uint64_t REVOKED
     cdef cppclass ReaderSlot:
         atomic[uint64_t] version
+    cdef cppclass Slots:
+        atomic[uint32_t] used
+        ReaderSlot readers[128]
     cdef cppclass Shared:
         atomic[uint32_t] published
         atomic[uint64_t] newest
-        atomic[uint32_t] readers_used
-        ReaderSlot readers[128]
+        atomic[int64_t] ahead_ns
+        atomic[int64_t] fresh_ns
+        atomic[double] slowest_rate
+        Slots slots
     cdef cppclass Gate:
         atomic[uint32_t] changes
+    bint slot_is_intact(const ReaderSlot* slot) noexcept
+    void fence_all() noexcept
 
 
 cdef struct Hold:
@@ -90,6 +98,10 @@ cdef struct Versions:
     uint64_t passed             # no pin was below this version when the writer last looked, and so none ever will be
     uint64_t counted            # at the last commit: changes until then (`changes_made`)
     bint failed                 # memory ran out where it may not: the member must stop
+    # Null unless other processes read the space. Called after each commit and before anything is freed: it returns the oldest
+    # version that they have pinned, and brings their holds up to date.
+    uint64_t (*pinned_elsewhere)(void* exporter) noexcept nogil
+    void* exporter
 
 cdef struct Savepoint:
     Root root
@@ -124,6 +136,9 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
 # ---- readers, any thread
 
+# Pins the newest version in a free slot and returns its number. Load `published` afterwards, with seq_cst.
+cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
+cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil   # NO_VERSION or REVOKED if nothing is pinned
 # The published state, and in `slot` what versions_unpin wants. Its trees stay until then.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil

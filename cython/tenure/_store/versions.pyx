@@ -28,7 +28,6 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
     void gate_enter(Gate* gate) noexcept
     void gate_leave(Gate* gate) noexcept
     void gate_changed(Gate* gate) noexcept
-    void fence_all() noexcept
     uint32_t reader_hint() noexcept
     void let_others_run() noexcept
 
@@ -189,13 +188,19 @@ cdef void note_holds(Versions* v) noexcept nogil:
     gate_leave(v.gate)
 
 
+cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
+    cdef uint64_t least = NO_VERSION
+    cdef uint32_t i
+    for i in range(min(slots.used.load(memory_order_seq_cst), <uint32_t>READERS)):      # seq_cst: see slots_take
+        least = min(least, slots.readers[i].version.load(memory_order_acquire))         # acquire: the reader is done with it
+    return least
+
+
 cdef void look_at_readers(Versions* v) noexcept nogil:
     """What they have let go of can be freed from now on. Slots first: see `note_holds`."""
-    cdef uint64_t least = v.committed
-    cdef int i
-    for i in range(<int>v.shared.readers_used.load(memory_order_seq_cst)):   # seq_cst: see versions_pin
-        least = min(least, v.shared.readers[i].version.load(memory_order_acquire))   # acquire: the reader is done with it
-    v.passed = least
+    v.passed = min(v.committed, slots_oldest(&v.shared.slots))
+    if v.pinned_elsewhere != NULL:
+        v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
     note_holds(v)
 
 
@@ -405,7 +410,8 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     v.shared.newest.store(record.version, memory_order_release)
     fence_all()                 # a reader that the slots do not show yet will find this root, or a later one
     replaced.record = before
-    replaced.version = record.version
+    # A loaded snapshot may have the version of the root that it replaces, and pins of that version still read the old record.
+    replaced.version = max(record.version, (<const Root*>space_at(v.base, before)).version + 1)
     if not v.replaced.push(replaced):
         v.failed = True
     look_at_readers(v)
@@ -414,33 +420,35 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     return True
 
 
-cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil:
-    cdef Shared* shared = v.shared
+cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
     cdef uint32_t number = reader_hint(), used, tries = 0
     cdef uint64_t nobody
     while True:
         # relaxed: a guess that the swap verifies
-        nobody = shared.readers[number].version.load(memory_order_relaxed)
+        nobody = slots.readers[number].version.load(memory_order_relaxed)
         if nobody == NO_VERSION:
-            used = shared.readers_used.load(memory_order_relaxed)       # relaxed: it only grows
-            while used <= number and not shared.readers_used.compare_exchange_weak(used, number + 1, memory_order_seq_cst):
+            used = slots.used.load(memory_order_relaxed)       # relaxed: it only grows
+            while used <= number and not slots.used.compare_exchange_weak(used, number + 1, memory_order_seq_cst):
                 pass
             # seq_cst: the writer publishes, then looks at the slots; a reader takes a slot, then looks for the root. One
             # of them sees the other. acquire would do for the version: an older one than the newest only keeps more.
-            if shared.readers[number].version.compare_exchange_strong(
+            if slots.readers[number].version.compare_exchange_strong(
                     nobody, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
-                slot[0] = <int32_t>number
-                # acquire: the whole state is there
-                return <const Root*>space_at(v.base, shared.published.load(memory_order_seq_cst))
+                return <int32_t>number
         number = (number + 1) % READERS
         tries += 1
         if tries % READERS == 0:
             let_others_run()
 
 
+cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil:
+    slot[0] = slots_take(&v.shared.slots, v.shared)
+    return <const Root*>space_at(v.base, v.shared.published.load(memory_order_seq_cst))     # seq_cst: see slots_take
+
+
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil:
     # release: what was read was read before
-    v.shared.readers[slot].version.store(NO_VERSION, memory_order_release)
+    v.shared.slots.readers[slot].version.store(NO_VERSION, memory_order_release)
 
 
 cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil:
@@ -499,10 +507,15 @@ cdef Versions* versions_new(Space* space) noexcept nogil:
     return v
 
 
-cdef void versions_free(Versions* v) noexcept nogil:
+cdef void discard_holds(Vec[Hold*]* holds) noexcept nogil:
+    cdef size_t i
+    for i in range(holds.size):
+        holds.data[i].kept.release()
+        free(holds.data[i])
+
+
+cdef void free_blocks(Versions* v) noexcept nogil:
     cdef uint64_t i
-    if v == NULL:
-        return
     versions_forget(v, 0)
     for i in range(v.holds.size):
         v.holds.data[i].over = True
@@ -524,6 +537,16 @@ cdef void versions_free(Versions* v) noexcept nogil:
     # relaxed: nobody reads any more
     space_give(v.space, space_at(v.base, v.shared.published.load(memory_order_relaxed)), sizeof(Root))
     space_give(v.space, v.shared, sizeof(Shared))
+
+
+cdef void versions_free(Versions* v) noexcept nogil:
+    if v == NULL:
+        return
+    if v.pinned_elsewhere == NULL:
+        free_blocks(v)
+    else:                       # A8: other processes may still read; the kernel frees the memory with its last mapping
+        discard_holds(&v.holds)
+        discard_holds(&v.ended)
     v.replaced.release()
     v.holds.release()
     v.seen.release()

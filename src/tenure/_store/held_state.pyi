@@ -1,10 +1,10 @@
 from typing import Any, final
 
-from tenure._store.machine import KeyValueMachine
+from tenure._store.reading import View
 
 @final
 class Snapshot:
-    def __init__(self, machine: KeyValueMachine) -> None: ...
+    def __init__(self, view: View) -> None: ...
     @property
     def version(self) -> int: ...
     @property

@@ -1,15 +1,25 @@
 from collections.abc import Iterable
-from typing import Literal
+from typing import Literal, TypeVar, final, overload
 
 from typing_extensions import disjoint_base
 
 from tenure._core.closable_fence import ClosableFence
+from tenure._store.attached import Reader
 from tenure._store.reading import Answer
+
+_T = TypeVar("_T")
+
+@final
+class ReaderCell:
+    reader: Reader | None
 
 @disjoint_base
 class LeaseReads:
     def __init__(self, fence: ClosableFence | None, machine: object) -> None: ...
-    def get(self, key: bytes | str, *, timeout: float | None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: bytes | str, default: None = None, *, timeout: float | None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: bytes | str, default: _T, *, timeout: float | None = None) -> bytes | _T: ...
     def _get_now(self, key: bytes | str, timeout: float | None) -> bytes | Literal[Answer.UNDECIDED] | None: ...
     def _get_many_now(
         self, keys: Iterable[bytes | str], timeout: float | None

@@ -2,7 +2,7 @@ from typing import Literal, Self, final, overload
 
 from tenure._store.first_release import EarlierMachine
 from tenure._store.held_state import Snapshot
-from tenure._store.reading import Answer
+from tenure._store.reading import Answer, View
 
 @final
 class KeyValueMachine(EarlierMachine):
@@ -27,6 +27,8 @@ class KeyValueMachine(EarlierMachine):
     def life(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> int | None: ...
     @overload
     def life(self, key: bytes, settled: bool, database: int = 0) -> int | Literal[Answer.UNDECIDED] | None: ...
+    @property
+    def view(self) -> View: ...
     def hold(self) -> Snapshot: ...
     def count(self, database: int = 0) -> int: ...
     @property

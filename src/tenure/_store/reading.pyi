@@ -1,7 +1,35 @@
 import enum
-from typing import Final
+from typing import Final, Literal, final, overload
+
+from typing_extensions import disjoint_base
 
 class Answer(enum.Enum):
     UNDECIDED = "undecided"
 
 UNDECIDED: Final = Answer.UNDECIDED
+
+@disjoint_base
+class View:
+    @overload
+    def get(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> bytes | None: ...
+    @overload
+    def get(self, key: bytes, settled: bool, database: int = 0) -> bytes | Literal[Answer.UNDECIDED] | None: ...
+    @overload
+    def get_many(self, keys: list[bytes], settled: Literal[True] = True, database: int = 0) -> list[bytes | None]: ...
+    @overload
+    def get_many(
+        self, keys: list[bytes], settled: bool, database: int = 0
+    ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
+    @overload
+    def life(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> int | None: ...
+    @overload
+    def life(self, key: bytes, settled: bool, database: int = 0) -> int | Literal[Answer.UNDECIDED] | None: ...
+    def count(self, database: int = 0) -> int: ...
+    def date_ms(self) -> int: ...
+    @property
+    def state_hash(self) -> int: ...
+    @property
+    def version(self) -> int: ...
+
+@final
+class LocalView(View): ...

@@ -1,6 +1,7 @@
 from typing import final
 
 from tenure._store.machine import KeyValueMachine
+from tenure._store.reading import View
 
 class Forgotten(Exception): ...
 
@@ -8,7 +9,7 @@ class Forgotten(Exception): ...
 class Watcher:
     def __init__(
         self,
-        machine: KeyValueMachine,
+        machine: KeyValueMachine | View,
         version: int,
         number: int = ...,
         *,
@@ -16,6 +17,8 @@ class Watcher:
         end: bytes | None = None,
         database: int = 0,
     ) -> None: ...
+    def move_to(self, view: View) -> bool: ...
     def take(self, most: int = 1000) -> list[tuple[int, int, bytes, bytes | None]]: ...
 
-def await_change(machine: KeyValueMachine, version: int, timeout_s: float) -> bool: ...
+def await_change(machine: KeyValueMachine | View, version: int, timeout_s: float) -> bool: ...
+def journal_version(machine: KeyValueMachine | View) -> int: ...

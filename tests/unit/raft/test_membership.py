@@ -580,3 +580,12 @@ def test_without_the_guard_a_restarted_member_campaigns_two_configurations_behin
 def test_the_rule_needs_validation() -> None:
     node = member(hard_state=HardState(term=2), recovered=TWO_CHANGES, disable_change_validation=True)
     assert node.commit == 10
+
+
+def test_h16_other_voters_also_end_the_leases_that_depend_on_this_one() -> None:
+    node, dependent = leader(lease=Lease(), **PROMISE), Lease()
+    node.add_dependent(dependent)
+    assert dependent.extend(NOW + 500 * MS, dependent.generation)
+    assert change(node, "r3") is None
+    settle(node)
+    assert not dependent.valid_at(NOW)

@@ -39,7 +39,7 @@ def group():
 
 def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
-    then = Snapshot(group.machine)
+    then = group.machine.hold()
     said, version = group.judge(then, keys=[b"a", b"none"], writes={b"b": None, b"c": (b"3", 0)})
     assert (said, version) == (DONE, group.machine.version)
     assert group.machine.get_many([b"a", b"b", b"c"]) == [b"1", None, b"3"]
@@ -59,7 +59,7 @@ def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
 )
 def test_a_key_that_was_read_and_has_changed_is_a_conflict(group, change, conflicts):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
-    then = Snapshot(group.machine)
+    then = group.machine.hold()
     group.write(*change)
     said, which = group.judge(then, keys=[b"b", b"none"], writes={b"written": (b"", 0)})
     assert said == (CHANGED if conflicts else DONE)
@@ -81,12 +81,12 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
         group.write(b"MSET", *(word for key in keys[begin : begin + 500] for word in (key, b"first")))
     verdicts = set()
     for turn in range(150):
-        then = Snapshot(group.machine)
+        then = group.machine.hold()
         before = versions(group.machine, then)
         for number in range(rng.randrange(4)):
             key = rng.choice(keys)
             group.write(b"DEL", key) if rng.random() < 0.5 else group.write(b"SET", key, b"%d.%d" % (turn, number))
-        after = versions(group.machine, Snapshot(group.machine))
+        after = versions(group.machine, group.machine.hold())
         low = rng.choice(keys)
         high = rng.choice([None, low, low + b"\0", rng.choice(keys), b"%05d" % (int(low) + rng.randrange(2000))])
 
@@ -101,20 +101,20 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
 
 def test_what_has_ended_is_in_no_range(group):
     group.write(b"SET", b"short", b"1", b"PX", b"1000")
-    then = Snapshot(group.machine)
+    then = group.machine.hold()
     assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
     assert group.judge(then, keys=[b"short"], wall_ms=FIRST_MS + 999)[0] == DONE
     assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == CHANGED
     assert group.machine.count() == 0
-    assert group.judge(Snapshot(group.machine), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
+    assert group.judge(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
 
 
 def test_a_life_begins_when_it_is_written(group):
-    assert group.judge(Snapshot(group.machine), writes={b"k": (b"v", 500)})[0] == DONE
+    assert group.judge(group.machine.hold(), writes={b"k": (b"v", 500)})[0] == DONE
     group.write(b"SET", b"other", b"", wall_ms=FIRST_MS + 499)
-    assert Snapshot(group.machine).get(b"k") == b"v"
+    assert group.machine.hold().get(b"k") == b"v"
     group.write(b"EXISTS", b"k", wall_ms=FIRST_MS + 500)
-    assert Snapshot(group.machine).get(b"k") is None
+    assert group.machine.hold().get(b"k") is None
 
 
 def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
@@ -136,14 +136,14 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
 
 def test_without_room_nothing_of_it_is_written():
     group = Group(StoreByHand(limit=1).machine())
-    said, _ = group.judge(Snapshot(group.machine), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
+    said, _ = group.judge(group.machine.hold(), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
     assert said == FULL
     assert group.machine.version == 0
 
 
 def test_damaged_requests_change_nothing(group):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
-    then = Snapshot(group.machine)
+    then = group.machine.hold()
     whole = encode(0, then.version, {b"a": True}, [(b"", None, 2)], {b"c": (b"3", 7), b"a": None, b"d": (b"4", 0)})
     rng = random.Random(5)
     digest = group.machine.state_hash
@@ -165,7 +165,7 @@ def test_damaged_requests_change_nothing(group):
 def test_a_page_goes_both_ways_and_tells_where_it_goes_on(group):
     group.write(b"MSET", *(word for number in range(100) for word in (b"k%02d" % number, b"%d" % number)))
     group.write(b"RPUSH", b"k50list", b"x")
-    then = Snapshot(group.machine)
+    then = group.machine.hold()
     group.write(b"FLUSHALL")
     everything = [(b"k%02d" % number, b"%d" % number) for number in range(100)]
     for backwards in (False, True):
@@ -180,4 +180,4 @@ def test_a_page_goes_both_ways_and_tells_where_it_goes_on(group):
         assert found == (wanted[::-1] if backwards else wanted)
     assert then.page(b"k99", None) == ([(b"k99", b"99")], None)
     assert then.page(b"", None, True, 1) == ([(b"k99", b"99")], b"k98\0")
-    assert Snapshot(group.machine).page(b"", None) == ([], None)
+    assert group.machine.hold().page(b"", None) == ([], None)

@@ -10,7 +10,8 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport MOST_VALUE, splice_string
+from tenure._store.changes cimport MOST_VALUE
+from tenure._store.effects cimport splice_string
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.node cimport Item, Key
 

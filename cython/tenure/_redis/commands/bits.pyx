@@ -9,7 +9,8 @@ from tenure._redis.call cimport (
     parse_integer, say_error, say_integer, say_syntax, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport MOST_VALUE, NEVER, drop_key, may_have, put_string, splice_string
+from tenure._store.changes cimport MOST_VALUE
+from tenure._store.effects cimport NEVER, drop_key, may_have, put_string, splice_string
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.node cimport Item, Key
 

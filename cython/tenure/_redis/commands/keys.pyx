@@ -9,9 +9,8 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.expiry cimport say_invalid_expire
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport (
-    ALL_DATABASES, NEVER, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases,
-)
+from tenure._store.changes cimport ALL_DATABASES
+from tenure._store.effects cimport NEVER, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 from tenure._store.tree cimport tree_count
 

@@ -5,7 +5,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport spell_integer
-from tenure._store.effects cimport MOST_VALUE
+from tenure._store.changes cimport MOST_VALUE
 from tenure._store.space cimport swapped64
 
 cdef Key NOTHING

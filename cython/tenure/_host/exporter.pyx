@@ -1,0 +1,426 @@
+"""`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/attached.pyx`.
+
+It is a front end without sockets, so a member that is not shared pays nothing for it. On the loop's thread it copies the lease
+and the applied index into the store's memory, and tells the store what attached processes pin and hold. It never waits for one.
+
+The copy of the lease is extended at the end of a pass, so it may lag. It is never cleared late: Raft clears it as a dependent,
+together with the member's own word.
+"""
+
+import fcntl
+import os
+
+cimport cython
+from cpython.exc cimport PyErr_SetFromErrno
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memset
+from libcpp.atomic cimport (
+    atomic, memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
+)
+from posix.mman cimport MADV_DONTFORK, madvise, munmap
+from posix.unistd cimport close
+
+from tenure._core.applied_index cimport applied_load
+from tenure._core.clock cimport clock_now_ns
+from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_extend, lease_generation, lease_invalidate
+from tenure._core.vec cimport Vec
+from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
+from tenure._host.member cimport Member
+from tenure._raft.lease_rule cimport lease_add_dependent
+from tenure._store.journal cimport journal_bytes
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.mapping cimport (
+    HOLD_CELLS, SlotPage, Words, alive_end, alive_guard, alive_unguard, clock_offset_ns, is_alive, round_wake, seal_size,
+    slot_file_new, slot_page_map, slots_begin, words_begin,
+)
+from tenure._store.node cimport Root
+from tenure._store.reading cimport View, is_ours, view_check
+from tenure._store.space cimport SLAB_BYTES, Space, space_at, space_disown, space_place, space_ready, space_room, space_take
+from tenure._store.store cimport Store, store_release, store_retain
+from tenure._store.versions cimport (
+    NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
+)
+
+from tenure._store.attached import LAYOUT
+from tenure.errors import Closed
+
+
+cdef extern from "<sys/file.h>" nogil:
+    const int LOCK_EX, LOCK_NB
+    int flock(int fd, int operation) noexcept
+
+cdef enum:
+    # A5: a pin on a replaced state is revoked after this time or this growth of the store, whichever comes first.
+    STALL_NS = 100000000
+    STALL_BYTES = 32 << 20
+    SWEEP_NS = 100000000        # between two searches for processes that have gone
+
+cdef struct Attachment:
+    Attachment* next
+    int fd                      # of the slot page. The process has the file locked through a description of its own
+    SlotPage* page
+    Vec[Hold*] holds            # by cell; null: the cell is free
+    uint64_t cells_changes      # when `holds` was last brought up to date
+    uint64_t stalled            # its oldest pin at the last look, if that state was replaced; else NO_VERSION
+    int64_t stalled_ns          # when that pin was first seen
+    uint64_t stalled_bytes      # ... and what the store used then
+
+ctypedef Attachment* AttachmentPointer
+
+cdef struct Export:
+    atomic[uint32_t] holders    # the Python object and the host
+    Store* store
+    Words* words
+    atomic[AttachmentPointer] arrivals      # admitted by any thread, and not yet seen by the loop
+    atomic[uint64_t] attached
+    atomic[uint64_t] revoked
+    # The loop's:
+    Member* member
+    Attachment* attachments
+    bint guarded                # the kernel will mark the alive word; without that no lease is exported
+    int64_t now_ns              # at the beginning of this pass; 0 before the first
+    int64_t swept_ns
+    int64_t announced           # the applied index when the round last moved
+
+
+# ---------------------------------------------------------------------------------------------------------- attachments
+
+cdef Attachment* attachments(Export* x) noexcept nogil:
+    """The first of all. seq_cst: a process that is missed here pins later, and finds what was published before."""
+    cdef Attachment* arrived
+    cdef Attachment* last
+    if x.arrivals.load(memory_order_seq_cst) != NULL:
+        arrived = x.arrivals.exchange(NULL, memory_order_seq_cst)
+        last = arrived
+        while last.next != NULL:
+            last = last.next
+        last.next = x.attachments
+        x.attachments = arrived
+    return x.attachments
+
+
+cdef void attachment_free(Attachment* a) noexcept nogil:
+    if a.page != NULL:
+        munmap(a.page, sizeof(SlotPage))
+    if a.fd >= 0:
+        close(a.fd)
+    a.holds.release()
+    free(a)
+
+
+cdef void detach(Export* x, Attachment** link) noexcept nogil:
+    cdef Attachment* a = link[0]
+    link[0] = a.next
+    attachment_free(a)
+    x.attached.fetch_sub(1, memory_order_relaxed)       # relaxed: statistics
+
+
+cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
+    """All that are on replaced states: the threads of a stopped process would otherwise each get their own allowance."""
+    cdef uint64_t version
+    cdef int i
+    for i in range(READERS):
+        version = a.page.slots.readers[i].version.load(memory_order_relaxed)    # relaxed: the swap verifies it
+        if version < x.store.versions.committed and a.page.slots.readers[i].version.compare_exchange_strong(
+                version, REVOKED, memory_order_seq_cst):
+            x.revoked.fetch_add(1, memory_order_relaxed)        # relaxed: statistics
+    fence_all()                 # a reader that sees freed memory also sees its slot revoked
+
+
+cdef uint64_t oldest_pin(Export* x, Attachment* a) noexcept nogil:
+    cdef uint64_t oldest = slots_oldest(&a.page.slots), in_use = x.store.space.in_use
+    if oldest >= x.store.versions.committed:
+        a.stalled = NO_VERSION
+    elif oldest != a.stalled:
+        a.stalled, a.stalled_ns, a.stalled_bytes = oldest, x.now_ns, in_use
+    elif x.now_ns - a.stalled_ns > STALL_NS or in_use > a.stalled_bytes + STALL_BYTES:
+        revoke_pins(x, a)
+        return slots_oldest(&a.page.slots)
+    return oldest
+
+
+cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil:
+    cdef Root root
+    if hold[0] != NULL and hold[0].root.version + 1 != content:
+        hold_end(v, hold[0])
+        hold[0] = NULL
+    if hold[0] == NULL and 0 < content <= v.committed + 1:
+        memset(&root, 0, sizeof(root))
+        root.version = content - 1      # all that the store needs; the process has its own copy of the root
+        hold[0] = versions_hold(v, &root)
+        if hold[0] == NULL:
+            v.failed = True
+
+
+cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
+    """Keeps one hold for each cell that the process uses."""
+    cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)     # seq_cst: see write_cell
+    cdef size_t i, used
+    if changes == a.cells_changes:
+        return
+    a.cells_changes = changes
+    used = min(a.page.cells_used.load(memory_order_acquire), HOLD_CELLS)
+    while a.holds.size < used:
+        if not a.holds.push(NULL):
+            v.failed = True
+            return
+    for i in range(a.holds.size):
+        follow_cell(v, &a.holds.data[i], a.page.cells[i].load(memory_order_acquire) if i < used else 0)
+    a.holds.size = used
+
+
+cdef void publish_applied(Export* x, int64_t index) noexcept nogil:
+    if index > x.words.applied.load(memory_order_relaxed):      # relaxed: our own word
+        x.words.applied.store(index, memory_order_release)      # release: the entry's effects come first
+
+
+cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
+    cdef Export* x = <Export*>self
+    cdef Versions* v = x.store.versions
+    cdef Attachment* a = attachments(x)
+    cdef uint64_t oldest = NO_VERSION
+    # Here, since a write is acknowledged before the pass ends. relaxed: our own word
+    publish_applied(x, (<const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))).index)
+    while a != NULL:
+        oldest = min(oldest, oldest_pin(x, a))
+        follow_holds(v, a)      # after the pins: a hold begins before its pin ends
+        a = a.next
+    return oldest
+
+
+cdef uint64_t everything_pinned(void* self) noexcept nogil:
+    return 0
+
+
+# -------------------------------------------------------------------------------------------------------- the loop's calls
+
+cdef void wake_sleepers(Export* x) noexcept nogil:
+    cdef Attachment* a
+    x.words.round.fetch_add(1, memory_order_seq_cst)    # seq_cst: see sleep_until
+    a = attachments(x)
+    while a != NULL and a.page.sleepers.load(memory_order_seq_cst) == 0:
+        a = a.next
+    if a != NULL:
+        round_wake(x.words)
+
+
+cdef void announce_end(Export* x) noexcept nogil:
+    """A1: first the lease, then the alive word. The host frees the directory's lock later."""
+    if is_alive(x.words):
+        lease_close(&x.words.lease)
+        alive_end(x.words)
+        wake_sleepers(x)
+
+
+cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
+    cdef Export* x = <Export*>self
+    if x.now_ns == 0:
+        x.guarded = alive_guard(x.words)
+    x.now_ns = monotonic_ns
+
+
+cdef bint export_flush(void* self) noexcept nogil:
+    cdef Export* x = <Export*>self
+    cdef int64_t applied = applied_load(x.member.applied), until_ns = lease_expiry_ns(x.member.lease)
+    if applied != x.announced:
+        x.announced = applied
+        publish_applied(x, applied)
+        wake_sleepers(x)
+    if x.member.stopped:
+        announce_end(x)
+    elif until_ns < lease_expiry_ns(&x.words.lease):    # not by Raft: Python may invalidate a lease, too
+        lease_invalidate(&x.words.lease)
+    elif x.guarded:
+        lease_extend(&x.words.lease, until_ns, lease_generation(&x.words.lease))
+    return False
+
+
+cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
+    """A4: the lock on a slot page is free once no process has that page mapped, however it ended."""
+    cdef Export* x = <Export*>self
+    cdef Attachment** link = &x.attachments
+    cdef size_t i
+    if monotonic_ns - x.swept_ns < SWEEP_NS:
+        return
+    x.swept_ns = monotonic_ns
+    attachments(x)
+    while link[0] != NULL:
+        if flock(link[0].fd, LOCK_EX | LOCK_NB) != 0:
+            follow_holds(x.store.versions, link[0])     # an idle store does not ask
+            link = &link[0].next
+            continue
+        for i in range(link[0].holds.size):
+            follow_cell(x.store.versions, &link[0].holds.data[i], 0)
+        detach(x, link)
+
+
+cdef void export_end(void* self) noexcept nogil:
+    announce_end(<Export*>self)
+    alive_unguard((<Export*>self).words)
+
+
+cdef void export_close(void* self) noexcept nogil:
+    """A8: processes may go on reading, so their holds stay and nothing more is freed."""
+    cdef Export* x = <Export*>self
+    announce_end(x)
+    if x.member != NULL:
+        x.store.versions.pinned_elsewhere = everything_pinned
+    while attachments(x) != NULL:
+        detach(x, &x.attachments)
+
+
+cdef void export_release(void* self) noexcept nogil:
+    cdef Export* x = <Export*>self
+    if x.holders.fetch_sub(1, memory_order_acq_rel) == 1:       # acq_rel: every use comes before the end
+        export_close(x)
+        store_release(x.store)
+        free(x)
+
+
+cdef void export_let_go(void* self) noexcept nogil:
+    space_disown((<Export*>self).store.space)
+
+
+# --------------------------------------------------------------------------------------------------------------- Python
+
+cdef int reopen(int fd, int flags) except -1:
+    """Another description of a file in memory. Afterwards the file keeps its size, and only root can open it again (A9)."""
+    cdef int other = os.open(f"/proc/self/fd/{fd}", flags)
+    try:
+        os.fchmod(fd, 0)
+        if seal_size(fd) != 0:
+            PyErr_SetFromErrno(OSError)
+    except OSError:
+        close(other)
+        raise
+    return other
+
+
+cdef int protect(Space* space) except -1:
+    """Leaves this process's mapping as the only way to write the space."""
+    cdef int read_only
+    if space.region.fd < 0:
+        raise OSError("the store is in private memory, because memfd_create failed")
+    read_only = reopen(space.region.fd, os.O_RDONLY)
+    close(space.region.fd)
+    space.region.fd = read_only
+    if madvise(space.base, <size_t>space.region.slabs_count * SLAB_BYTES, MADV_DONTFORK) != 0:      # A2
+        PyErr_SetFromErrno(OSError)
+    return 0
+
+
+@cython.final
+@cython.no_gc_clear             # its end needs the view
+cdef class Exporter(FrontEnd):
+    """Shares the memory of `machine`. Make it first, then give both to the same host.
+
+    Raises:
+        OSError: this system cannot share memory. The machine can still be used.
+    """
+    cdef Export* x
+    cdef View view
+
+    def __cinit__(self, KeyValueMachine machine not None):
+        cdef Space* space = machine.store.space
+        cdef uint64_t size = sizeof(Words) + journal_bytes()
+        cdef Words* words
+        view_check(machine.view, 0)
+        if machine.is_taken():
+            raise ValueError("a machine must be exported before a host takes it")
+        protect(space)
+        if not space_ready(space, size):
+            raise MemoryError("no memory to share the store")
+        words = words_begin(space_take(space, size))
+        space.in_use -= space_room(size)        # no data, so it does not count against the store's limit
+        machine.open(store_retain(machine.store), words + 1)
+        self.view = machine.view
+        self.x = <Export*>calloc(1, sizeof(Export))
+        if self.x == NULL:
+            raise MemoryError("no memory to share the store")
+        self.x.holders.store(1, memory_order_relaxed)           # relaxed: no other thread has it yet
+        self.x.store = store_retain(machine.store)
+        self.x.words = words
+
+    def __dealloc__(self):
+        if self.x != NULL and is_ours(self.view):
+            export_release(self.x)
+
+    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+        cdef Export* x = self.x
+        if place.member.machine.self != <void*>x.store or x.member != NULL:
+            raise ValueError("an exporter is opened once, by the host of its machine")
+        if not lease_add_dependent(place.member.raft, &x.words.lease):
+            raise MemoryError("no memory to share the lease")
+        x.member = place.member
+        x.store.versions.exporter = x
+        x.store.versions.pinned_elsewhere = pinned_by_attachments
+        x.holders.fetch_add(1, memory_order_relaxed)            # relaxed: this object holds it already
+        FrontEnd.open(self, place, calls)
+        calls.self = x
+        calls.serve = export_serve
+        calls.flush = export_flush
+        calls.tick = export_tick
+        calls.end = export_end
+        calls.close = export_close
+        calls.free = export_release
+        calls.let_go = export_let_go
+        return 0
+
+    cdef int open_page(self, Attachment* a) except -1:
+        a.stalled = NO_VERSION
+        a.fd = slot_file_new()
+        if a.fd < 0:
+            PyErr_SetFromErrno(OSError)
+        os.ftruncate(a.fd, sizeof(SlotPage))
+        a.page = slot_page_map(a.fd)
+        if a.page == NULL:
+            PyErr_SetFromErrno(OSError)
+        slots_begin(&a.page.slots)
+        a.page.layout = LAYOUT
+        a.page.clock_ns = clock_now_ns()
+        a.page.clock_offset_ns = clock_offset_ns()
+        a.page.shared_place = space_place(self.view.base, self.view.shared)
+        a.page.words_place = space_place(self.view.base, self.x.words)
+        a.page.journal_place = space_place(self.view.base, self.view.journal)
+        return 0
+
+    def admit(self) -> tuple:
+        """The two descriptors for one `Reader`. The caller sends them to its process and then closes them. Any thread.
+
+        Raises:
+            Closed: the member is not running.
+            OSError: there are no descriptors left.
+        """
+        cdef Attachment* a
+        cdef int store_fd, slots_fd = -1
+        view_check(self.view, 0)
+        if self.x.member == NULL or not is_alive(self.x.words):
+            raise Closed("the member is not running")
+        a = <Attachment*>calloc(1, sizeof(Attachment))
+        if a == NULL:
+            raise MemoryError("no memory for an attached process")
+        try:
+            self.open_page(a)
+            slots_fd = reopen(a.fd, os.O_RDWR)
+            fcntl.flock(slots_fd, fcntl.LOCK_EX)
+            store_fd = os.dup(self.x.store.space.region.fd)
+        except BaseException:
+            if slots_fd >= 0:
+                close(slots_fd)
+            attachment_free(a)
+            raise
+        self.x.attached.fetch_add(1, memory_order_relaxed)      # relaxed: statistics
+        while not self.x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):   # seq_cst: see attachments
+            pass
+        return store_fd, slots_fd
+
+    @property
+    def attached(self) -> int:
+        """How many readers there are. One that has gone counts for a moment longer."""
+        return self.x.attached.load(memory_order_relaxed)       # relaxed: statistics
+
+    @property
+    def revoked(self) -> int:
+        """How many pins were revoked so far."""
+        return self.x.revoked.load(memory_order_relaxed)        # relaxed: statistics

@@ -1,0 +1,32 @@
+// Tells a process from its forked children by one load (A2, A3). The word lies in a page that the kernel zeroes in a child,
+// which also covers clone() and _Fork(), where no fork handler runs.
+#pragma once
+#include <pthread.h>
+#include <sys/mman.h>
+
+#include <atomic>
+#include <cstdint>
+
+namespace tenure {
+
+inline std::atomic<uint64_t>* generation_word = nullptr;
+
+// Once, at import. False without memory.
+inline bool generation_open() noexcept {
+    constexpr int WIPE_ON_FORK = 18;  // MADV_WIPEONFORK, which older headers lack; without it the handler does the work
+    void* page = mmap(nullptr, sizeof(uint64_t), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (page == MAP_FAILED) return false;
+    generation_word = static_cast<std::atomic<uint64_t>*>(page);
+    madvise(page, sizeof(uint64_t), WIPE_ON_FORK);
+    return pthread_atfork(nullptr, nullptr, [] { generation_word->store(0); }) == 0;
+}
+
+// The number of this process: above 0, and above those of its ancestors, since a child inherits the counter.
+inline uint64_t generation_now() noexcept {
+    static std::atomic<uint64_t> counter{0};
+    uint64_t wiped = 0;
+    generation_word->compare_exchange_strong(wiped, ++counter);
+    return generation_word->load();
+}
+
+}  // namespace tenure

@@ -1,0 +1,47 @@
+"""The memory that a member shares with attached processes; see `mapping.hpp`."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.lease cimport LeaseWord
+from tenure._store.versions cimport Slots
+
+
+cdef extern from "tenure/_store/mapping.hpp" namespace "tenure" nogil:
+    const uint32_t HOLD_CELLS
+    const size_t READABLE_BYTES
+
+    cdef cppclass Words:
+        LeaseWord lease
+        atomic[int64_t] applied
+        atomic[uint32_t] round
+
+    cdef cppclass SlotPage:
+        uint64_t layout
+        int64_t clock_ns
+        int64_t clock_offset_ns
+        uint32_t shared_place
+        uint32_t words_place
+        uint32_t journal_place
+        atomic[uint32_t] sleepers
+        atomic[uint32_t] cells_used
+        atomic[uint64_t] cells_changes
+        Slots slots
+        atomic[uint64_t]* cells
+
+    uint64_t lease_load(const LeaseWord* lease) noexcept
+    bint lease_covers(uint64_t word, int64_t now_ns) noexcept
+
+    Words* words_begin(void* at) noexcept
+    void slots_begin(Slots* slots) noexcept
+    bint alive_guard(Words* words) noexcept
+    void alive_unguard(Words* words) noexcept
+    void alive_end(Words* words) noexcept
+    bint is_alive(const Words* words) noexcept
+    void round_wake(Words* words) noexcept
+    void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept
+    int64_t clock_offset_ns() noexcept
+    SlotPage* slot_page_map(int fd) noexcept
+    char* store_map(int fd, size_t bytes) noexcept
+    int slot_file_new() noexcept
+    int seal_size(int fd) noexcept

@@ -1,0 +1,223 @@
+"""A member that exports its store, a reader of it, and processes that play either on a test's request."""
+
+from __future__ import annotations
+
+import ctypes
+import gc
+import os
+import pickle
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from tenure._core.clock import now_ns
+from tenure._host.exporter import Exporter
+from tenure._store.attached import Reader
+from tenure._store.machine import KeyValueMachine
+from tenure._store.watching import await_change, journal_version
+from tenure.config import Config
+from tenure.coordinator.member_store import Store
+from tenure.engine import NativeEngine
+from tenure.errors import ForkedProcess
+
+PATIENCE_S = 60.0
+KEYS = [b"key:%04d" % number for number in range(1000)]
+
+
+def until(condition):
+    deadline = time.monotonic() + PATIENCE_S
+    while not (found := condition()):
+        assert time.monotonic() < deadline, "the condition never came true"
+        time.sleep(0.002)
+    return found
+
+
+def value_of(key, number, size):
+    return (b"%d %b " % (number, key)).ljust(size, b"%d" % (number % 10))
+
+
+def round_of(values):
+    """The round that wrote these values of KEYS. Fails unless they are whole and of one instant."""
+    number, size = int(values[0].split()[0]), len(values[0])
+    assert values[: len(KEYS)] == [value_of(key, number, size) for key in KEYS]
+    assert values[len(KEYS) :] == values[: -len(KEYS)]
+    return number
+
+
+def in_child(function, *, handlers):
+    """The exit status of a forked child that calls `function`. `_Fork` runs no fork handlers."""
+    pid = os.fork() if handlers else ctypes.PyDLL(None)._Fork()
+    if pid == 0:
+        status = 1
+        try:
+            function()
+            status = 0
+        finally:
+            os._exit(status)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def assert_nothing_inherited(read):
+    assert "memfd:tenure-" not in Path("/proc/self/maps").read_text()
+    try:
+        read()
+    except ForkedProcess:
+        return
+    raise AssertionError("a child has read its parent's store")
+
+
+class Member:
+    def __init__(self, directory, member_id=1, members=None, election_s=3.0):
+        self.machine = KeyValueMachine()
+        self.exporter = Exporter(self.machine)
+        self.engine = NativeEngine(
+            self.machine,
+            directory=directory,
+            cluster_id="mapping",
+            member_id=member_id,
+            members=members or {1: "127.0.0.1:0"},
+            config=Config(heartbeat_s=0.05, election_timeout_s=election_s, call_timeout_s=PATIENCE_S),
+            front_ends=[lambda _: self.exporter],
+        )
+        self.store = Store(self.engine)
+
+    def admit(self):
+        return self.exporter.admit()
+
+    def write_round(self, number, size=30):
+        self.store.set_many({key: value_of(key, number, size) for key in KEYS})
+
+    def fork(self, handlers):
+        return in_child(lambda: assert_nothing_inherited(self.machine.count), handlers=handlers)
+
+    def close(self):
+        self.store.close(graceful=False)
+
+    def free(self):
+        """Close the member and drop all that holds its store; whether the store is unmapped."""
+        self.close()
+        vars(self).clear()
+        gc.collect()
+        return "memfd:tenure-store" not in Path("/proc/self/maps").read_text()
+
+
+def open_reader(asked_ns, *descriptors):
+    try:
+        return Reader(*descriptors, asked_ns)
+    finally:
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+
+def attach(member):
+    """A reader in this process, of a `Member` or of a `Process` that plays one."""
+    return open_reader(now_ns(), *member.admit())
+
+
+class Attached:
+    def now_ns(self):
+        return now_ns()
+
+    def attach(self, asked_ns, *descriptors):
+        self.reader = open_reader(asked_ns, *descriptors)
+
+    def hold(self):
+        self.held = self.reader.hold()
+
+    def held_round(self):
+        return round_of([self.held.get(key) for key in KEYS])
+
+    def read_until_round(self, last):
+        """Spends most of its time under a pin."""
+        keys, seen = KEYS * 10, 0
+        while seen < last:
+            before, seen = seen, round_of(self.reader.get_many(keys))
+            assert seen >= before
+
+    def read_repeatedly(self, key, times):
+        return set(self.reader.get_many([key] * times))
+
+    def wait_applied(self, index):
+        return self.reader.wait_applied(index, 10 * PATIENCE_S)
+
+    def await_change(self):
+        return await_change(self.reader, journal_version(self.reader), 10 * PATIENCE_S)
+
+    def fork(self, handlers):
+        def child():
+            assert self.reader.try_lease_read() is None
+            assert not self.reader.alive
+            assert_nothing_inherited(lambda: self.reader.get(KEYS[0]))
+            assert_nothing_inherited(self.held_round)
+            vars(self).clear()
+
+        return in_child(child, handlers=handlers)
+
+
+class Process:
+    """Plays a `Member` or an `Attached`: calls of its methods are carried out there."""
+
+    def __init__(self, role, *arguments, under=()):
+        self.socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self.socket.settimeout(PATIENCE_S)
+        with theirs:
+            self.popen = subprocess.Popen([*under, sys.executable, __file__], stdin=theirs)
+        self.begin(role.__name__, *arguments)
+
+    def begin(self, name, *arguments, descriptors=()):
+        socket.send_fds(self.socket, [pickle.dumps((name, arguments))], descriptors)
+
+    def result(self):
+        data, descriptors, *_ = socket.recv_fds(self.socket, 1 << 16, 2)
+        assert data, f"the process has ended with status {self.popen.wait()}"
+        answer = pickle.loads(data)
+        if isinstance(answer, Exception):
+            raise answer
+        return descriptors or answer
+
+    def __getattr__(self, name):
+        return lambda *arguments: self.begin(name, *arguments) or self.result()
+
+    def attach_to(self, member):
+        asked_ns = self.now_ns()
+        descriptors = member.admit()
+        self.begin("attach", asked_ns, descriptors=descriptors)
+        for descriptor in descriptors:
+            os.close(descriptor)
+        self.result()
+        return self
+
+    def stop(self):
+        self.popen.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.popen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self):
+        self.popen.send_signal(signal.SIGCONT)
+
+    def kill(self):
+        self.popen.kill()
+        self.popen.wait()
+        self.socket.close()
+
+
+def serve(connection):
+    role, arguments = pickle.loads(connection.recv(1 << 16))
+    actor = globals()[role](*arguments)
+    while (message := socket.recv_fds(connection, 1 << 16, 2))[0]:
+        name, arguments = pickle.loads(message[0])
+        descriptors = ()
+        try:
+            answer = getattr(actor, name)(*arguments, *message[1])
+            descriptors = answer if name == "admit" else ()
+        except Exception as error:  # noqa: BLE001 - the test raises it
+            answer = error
+        socket.send_fds(connection, [pickle.dumps(answer)], descriptors)
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+
+if __name__ == "__main__":
+    serve(socket.socket(fileno=0))

@@ -1,0 +1,54 @@
+"""Members and processes that end with their test."""
+
+import gc
+import os
+
+import pytest
+
+from .actors import Member, Process
+
+
+@pytest.fixture(autouse=True)
+def _collect():
+    """Each store and reader takes 64 GiB of addresses, of which ThreadSanitizer leaves few."""
+    if "TENURE_SANITIZED" in os.environ:
+        gc.collect()
+
+
+@pytest.fixture
+def start():
+    started = []
+
+    def start(*arguments, **how):
+        started.append(Process(*arguments, **how))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+
+
+@pytest.fixture
+def member(tmp_path):
+    """A group of one in this process."""
+    member = Member(tmp_path / "data")
+    member.write_round(0)
+    yield member
+    member.close()
+
+
+@pytest.fixture
+def holder(start, tmp_path):
+    """A group of one in another process."""
+    holder = start(Member, tmp_path / "data")
+    holder.write_round(0)
+    return holder
+
+
+@pytest.fixture
+def memory_mib(member):
+    """Tells how much memory the member's store takes."""
+    store_fd, slots_fd = member.admit()
+    os.close(slots_fd)
+    yield lambda: os.fstat(store_fd).st_blocks / 2048
+    os.close(store_fd)

@@ -1,0 +1,104 @@
+"""A reader of the mapping answers what the member's own machine answers."""
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tenure._host.exporter import Exporter
+from tenure._redis.codec import encode
+from tenure._store.lease_reads import LeaseReads, ReaderCell
+from tenure._store.reading import UNDECIDED
+from tenure._store.watching import Watcher, await_change
+from tenure.errors import Closed, InvalidArgument
+
+from .actors import KEYS, PATIENCE_S, attach, round_of, until
+
+
+def test_every_read_agrees_with_the_machine(member):
+    reader, machine = attach(member), member.machine
+    member.store.set("large", bytes(range(256)) * 2000)
+    member.store.set("expiring", b"v", ex=1000)
+    member.engine.propose(encode([b"RPUSH", b"list", b"1"]))
+    keys = [KEYS[7], b"large", b"expiring", b"missing"]
+    assert reader.get_many(keys) == [reader.get(key) for key in keys] == machine.get_many(keys)
+    assert (reader.life(b"list"), reader.life(b"missing")) == (-1, None)
+    assert 0 < reader.life(b"expiring") <= 1_000_000
+    assert (reader.count(), reader.version, reader.state_hash) == (1003, machine.version, machine.state_hash)
+    assert machine.date_ms() <= reader.date_ms() <= machine.date_ms()
+    assert reader.hold().page(b"key:", None) == machine.hold().page(b"key:", None)
+    with pytest.raises(InvalidArgument, match="collection"):
+        reader.get(b"list")
+
+
+def test_an_acknowledged_write_is_visible_with_its_index(member):
+    reader = attach(member)
+    for number in range(300):
+        index = member.engine.propose(encode([b"SET", b"k", b"%d" % number])).index
+        assert reader.applied_index >= index
+        assert reader.get(b"k") == b"%d" % number
+
+
+def test_reads_and_snapshots_need_nothing_of_the_member(holder):
+    reader = attach(holder)
+    holder.stop()
+    assert round_of(reader.get_many(KEYS)) == 0
+    assert reader.hold().count(b"", None) == len(KEYS)
+
+
+def test_lease_reads_follow_their_cell(member):
+    cell = ReaderCell()
+    reads = LeaseReads(None, cell)
+    member.store.set("k", b"v")
+    assert reads._get_now("k", None) is UNDECIDED
+    cell.reader = attach(member)
+    until(lambda: reads._get_now("k", None) == b"v")
+    member.close()
+    assert reads._get_now("k", None) is UNDECIDED
+
+
+def test_snapshots_keep_their_states_in_any_order_of_release(member):
+    reader, chance, held = attach(member), random.Random(1), []
+    for number in range(1, 60):
+        member.write_round(number, chance.choice([30, 100]))
+        held += [(number, reader.hold()) for _ in range(chance.randrange(4))]
+        chance.shuffle(held)
+        while held and (number % 20 == 0 or chance.random() < 0.5):
+            then, state = held.pop()
+            assert round_of([value for _, value in state.page(b"", None)[0]]) == then
+            del state
+
+
+def test_threads_share_one_reader(member):
+    reader = attach(member)
+
+    def read():
+        while round_of(reader.get_many(KEYS)) < 10:
+            state = reader.hold()
+            round_of([state.get(key) for key in KEYS])
+
+    with ThreadPoolExecutor(3) as pool:
+        reading = [pool.submit(read) for _ in range(3)]
+        for number in range(1, 11):
+            member.write_round(number)
+    assert [one.exception() for one in reading] == [None] * 3
+
+
+def test_a_watcher_reads_the_journal_in_the_mapping(member):
+    reader = attach(member)
+    version = reader.version
+    watcher = Watcher(reader, version)
+    assert not await_change(reader, version, 0.01)
+    member.store.set("k", b"a")
+    member.store.append("k", b"b")
+    member.store.delete(KEYS[0])
+    assert await_change(reader, version, PATIENCE_S)
+    assert [change[2:] for change in watcher.take()] == [(b"k", b"a"), (b"k", b"ab"), (KEYS[0], None)]
+
+
+def test_only_an_unused_machine_is_exported_and_only_a_running_member_admits(member):
+    with pytest.raises(ValueError, match="before a host"):
+        Exporter(member.machine)
+    member.close()
+    with pytest.raises(Closed):
+        member.admit()

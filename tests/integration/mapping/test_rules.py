@@ -1,0 +1,216 @@
+"""The rules of docs/design/0012-attached-processes.md, between real processes."""
+
+import ctypes
+import itertools
+import mmap
+import os
+import select
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from tenure._core.clock import now_ns
+from tenure._redis.codec import encode
+from tenure._store.attached import Incompatible
+from tenure.coordinator.member_store import free_addresses
+from tenure.engine import State
+
+from .actors import KEYS, PATIENCE_S, Attached, Member, attach, open_reader, round_of, until
+
+MIB = 1 << 20
+LAST_ROUND = 10**6
+has_bare_fork = hasattr(ctypes.CDLL(None), "_Fork") and "TENURE_SANITIZED" not in os.environ
+forks = pytest.mark.parametrize(
+    "handlers", [True, pytest.param(False, marks=pytest.mark.skipif(not has_bare_fork, reason="no usable _Fork"))]
+)
+
+
+def fill(member, mib):
+    for number in range(mib):
+        member.store.set(f"large:{number}", bytes(MIB - 100))
+
+
+def stop_under_a_pin(member, process, write):
+    """Stop a reading process and call `write`, until that has revoked a pin. The process stays stopped."""
+    revoked = member.exporter.revoked
+
+    def attempt():
+        process.resume()
+        time.sleep(0.01)
+        process.stop()
+        write()
+        return member.exporter.revoked > revoked
+
+    until(attempt)
+
+
+@pytest.mark.parametrize("end", ["kill", "close"])
+def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
+    reader = attach(holder)
+    until(reader.try_lease_read)
+    getattr(holder, end)()
+    assert reader.try_lease_read() is None
+    assert not reader.alive
+
+
+def test_a1_the_lease_of_a_stopped_member_expires(start, tmp_path):
+    holder = start(Member, tmp_path / "data", 1, None, 0.4)
+    reader = attach(holder)
+    until(reader.try_lease_read)
+    holder.stop()
+    until(lambda: reader.try_lease_read() is None)
+    assert reader.alive
+
+
+@forks
+def test_a2_a_child_of_the_member_inherits_no_mapping_and_leaves_the_lease(holder, handlers):
+    reader = attach(holder)
+    assert holder.fork(handlers) == 0
+    holder.write_round(1)
+    until(reader.try_lease_read)
+    assert round_of(reader.get_many(KEYS)) == 1
+
+
+@forks
+def test_a3_a_child_of_a_reader_uses_none_of_its_slots(member, start, handlers):
+    process = start(Attached).attach_to(member)
+    process.hold()
+    assert process.fork(handlers) == 0
+    for number in range(1, 4):
+        member.write_round(number)
+    assert process.held_round() == 0
+
+
+def test_a4_what_a_killed_reader_held_is_freed(member, start, memory_mib):
+    process = start(Attached).attach_to(member)
+    fill(member, 24)
+    process.hold()
+    member.engine.propose(encode([b"FLUSHALL"]))
+    until(lambda: member.exporter.attached == 1)
+    assert memory_mib() > 24
+    process.kill()
+    until(lambda: memory_mib() < 12)
+    until(lambda: member.exporter.attached == 0)
+
+
+def test_a5_a_stopped_reader_costs_at_most_64_mib(member, start, memory_mib):
+    process = start(Attached).attach_to(member)
+    process.begin("read_until_round", LAST_ROUND)
+    fill(member, 1)
+    before = memory_mib()
+
+    def overwrite():
+        for number in range(80):  # each copies the whole value, faster than the time limit of a pin passes
+            member.engine.propose(encode([b"SETRANGE", b"large:0", b"%d" % number, b"x"]))
+            assert memory_mib() - before <= 64
+
+    stop_under_a_pin(member, process, overwrite)
+
+
+def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
+    process, rounds = start(Attached).attach_to(member), itertools.count(1)
+    process.begin("read_until_round", LAST_ROUND)
+
+    def write_slowly():
+        assert not select.select([process.socket], [], [], 0)[0], process.result()
+        member.write_round(next(rounds))
+        time.sleep(0.11)
+        member.write_round(next(rounds))
+
+    for size in (30, 250, 30, 600, 1100):  # of items, of nodes, and of blobs
+        stop_under_a_pin(member, process, write_slowly)
+        member.write_round(next(rounds), size)
+        member.write_round(next(rounds))
+    member.write_round(LAST_ROUND)
+    process.resume()
+    assert process.result() is None
+
+
+@pytest.mark.long
+def test_a6_a_read_that_outlasts_every_pin_still_ends(member, start):
+    process, key, times = start(Attached).attach_to(member), bytes(50_000), 100_000
+    member.store.set(key, b"v")
+
+    def write_or_see_answer():
+        member.store.increment("counter")
+        return select.select([process.socket], [], [], 0)[0]
+
+    while member.exporter.revoked < 2:
+        assert times < 10**7
+        process.begin("read_repeatedly", key, times := times * 2)
+        until(write_or_see_answer)
+        assert process.result() == {b"v"}
+
+
+def test_a8_closing_the_member_frees_nothing_under_a_reader(holder):
+    reader = attach(holder)
+    held = reader.hold()
+    holder.write_round(1, 4000)
+    version = reader.version
+    assert holder.free()
+    assert round_of([held.get(key) for key in KEYS]) == 0
+    assert (round_of(reader.get_many(KEYS)), reader.version) == (1, version)
+
+
+def test_a9_a_reader_can_neither_write_the_store_nor_resize_its_files(holder):
+    store_fd, slots_fd = holder.admit()
+    with os.fdopen(store_fd, "rb"), os.fdopen(slots_fd, "rb"):
+        with pytest.raises(PermissionError):
+            mmap.mmap(store_fd, 4096)
+        with pytest.raises(PermissionError):
+            os.ftruncate(slots_fd, 0)
+        with pytest.raises(PermissionError):
+            os.truncate(f"/proc/self/fd/{store_fd}", 0)
+        assert os.fstat(store_fd).st_mode & 0o777 == 0
+
+
+def test_a10_another_layout_or_clock_is_refused(holder):
+    store_fd, slots_fd = holder.admit()
+    os.pwrite(slots_fd, b"another!", 0)
+    with pytest.raises(Incompatible, match="another build"):
+        open_reader(0, store_fd, slots_fd)
+    descriptors = holder.admit()
+    with pytest.raises(Incompatible, match="another clock"):
+        open_reader(now_ns() + 10**9, *descriptors)
+
+
+def test_a10_a_shifted_time_namespace_is_refused(member, start):
+    shifted = ["unshare", "--time", "--boottime=-1", "--kill-child"]
+    if not shutil.which("unshare") or subprocess.run([*shifted, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("this user cannot make a time namespace")
+    process = start(Attached, under=shifted)
+    asked_ns, descriptors = process.now_ns(), member.admit()
+    time.sleep(1)  # a handshake that takes as long as the shift hides it from the clock readings
+    with os.fdopen(descriptors[0], "rb"), os.fdopen(descriptors[1], "rb"):
+        process.begin("attach", asked_ns, descriptors=descriptors)
+    with pytest.raises(Incompatible, match="another clock"):
+        process.result()
+    process.socket.close()
+    process.popen.wait()
+
+
+def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index(tmp_path, request):
+    addresses, members = free_addresses([1, 2]), {}
+    for id in addresses:
+        members[id] = Member(tmp_path / str(id), id, addresses, 1.5)
+        request.addfinalizer(members[id].close)
+    readers = {id: attach(member) for id, member in members.items()}
+    first = until(lambda: next((id for id, reader in readers.items() if reader.try_lease_read()), None))
+    members[first].engine.transfer_leadership(3 - first)
+    assert readers[first].try_lease_read() is None or members[first].engine.state is State.LEADER
+    index = members[3 - first].engine.propose(encode([b"SET", b"k", b"v"])).index
+    assert readers[first].wait_applied(index, PATIENCE_S)
+    assert readers[first].get(b"k") == b"v"
+    assert not readers[first].wait_applied(index + 1000, 0.01)
+
+
+def test_a12_every_sleeper_notices_the_death_of_the_member(holder, start):
+    sleepers = [start(Attached).attach_to(holder) for _ in range(2)]
+    sleepers[0].begin("wait_applied", 10**9)
+    sleepers[1].begin("await_change")
+    until(lambda: all("(sleeping)" in Path(f"/proc/{one.popen.pid}/status").read_text() for one in sleepers))
+    holder.kill()
+    assert [one.result() for one in sleepers] == [False, False]
