@@ -22,7 +22,7 @@ class Entry(NamedTuple):
     """One entry of a group's log."""
 
     term: int
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody asks an entry for
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is never needed here
     data: bytes = b""
     kind: int = 0
 
@@ -30,7 +30,7 @@ class Entry(NamedTuple):
 class Snapshot(NamedTuple):
     """The index at which a group's log starts, and the membership there."""
 
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody asks an entry for
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is never needed here
     term: int
     voters: tuple[int, ...] = ()
     outgoing: tuple[int, ...] = ()

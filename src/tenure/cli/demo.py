@@ -352,7 +352,7 @@ class Demo:
         if failover is None:
             return [(False, "no leader with a lease was there to be stopped")]
         if not failover.seen:
-            return [(False, f"nobody took over from member {failover.old}")]
+            return [(False, f"no member took over from member {failover.old}")]
         margin_ms = (failover.elected_ns - failover.lease_end_at_most_ns) / 1e6
         back = failover.back_ns > 0
         return [

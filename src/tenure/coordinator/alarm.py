@@ -75,11 +75,13 @@ class Alarm:
     def _take(self, watcher: Watcher) -> list[Change]:
         self._coordinator.check()
         if self._coordinator.engine.state in {State.CLOSED, State.FAILED}:
-            raise Closed("the member has ended: go on at another one, behind the last change that you have seen")
+            raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
         try:
             return [Change(key, value, version, number) for version, number, key, value in watcher.take(PAGE)]
         except Forgotten:
-            raise Compacted("what has changed since is not known here any more: read anew") from None
+            raise Compacted(
+                "the changes since then are no longer kept: take a snapshot, and watch from its version"
+            ) from None
 
     def _add(self, ring: Callable[[], object]) -> None:
         with self._lock:

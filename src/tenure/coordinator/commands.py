@@ -78,7 +78,9 @@ def append(key: Key, value: bytes) -> bytes:
 def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt: bool, lt: bool) -> bytes:
     """Give a key a life that begins now."""
     if (nx and (xx or gt or lt)) or (gt and lt):
-        raise InvalidArgument("nx goes with none of xx, gt and lt, and gt not with lt", field="nx" if nx else "gt")
+        raise InvalidArgument(
+            "nx cannot be combined with xx, gt or lt, and gt cannot be combined with lt", field="nx" if nx else "gt"
+        )
     conditions = [word for word, wanted in ((b"NX", nx), (b"XX", xx), (b"GT", gt), (b"LT", lt)) if wanted]
     return encode((b"PEXPIRE", key_bytes(key), number(ttl_ms(ex, px)), *conditions))
 
@@ -121,14 +123,14 @@ def refusal(reply: str) -> TenureError:
     if reply.startswith("CHANGED"):
         return Conflict("something that was read has changed meanwhile")
     if reply.startswith("OOM"):
-        return StoreFull("the store has reached max_memory_bytes: only what frees memory is carried out")
+        return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
     if "was executed" in reply:
-        return OutcomeUnknown("it was carried out, and there was no memory to say what came of it")
+        return OutcomeUnknown("the command was executed, but there was no memory for its reply")
     sizes = SIZES.search(reply)
     if sizes is not None:
         size_bytes, limit_bytes = map(int, sizes.groups())
         return TooLarge(
-            f"the value would have {size_bytes} bytes, where one may have {limit_bytes}",
+            f"the value would have {size_bytes} bytes, but the limit is {limit_bytes}",
             size_bytes=size_bytes,
             limit_bytes=limit_bytes,
         )
@@ -157,14 +159,14 @@ def key_bytes(key: Key) -> bytes:
         try:
             return key.encode()
         except UnicodeEncodeError as error:
-            raise InvalidArgument(f"key: {key!r} is no text that UTF-8 can say: {error.reason}", field="key") from None
+            raise InvalidArgument(f"key: {key!r} cannot be encoded as UTF-8: {error.reason}", field="key") from None
     return as_bytes("key", key, "a key is bytes or text")
 
 
 def several(keys: Iterable[Key]) -> list[bytes]:
     """Keys as the store has them; a single one is no list of its letters."""
     if isinstance(keys, str | bytes):
-        raise InvalidArgument(f"keys: several are wanted, in a list: [{keys!r}]", field="keys")
+        raise InvalidArgument(f"keys: expected several keys in a list: [{keys!r}]", field="keys")
     return [key_bytes(key) for key in keys]
 
 
@@ -202,15 +204,13 @@ def left_of(deadline: float | None) -> float | None:
 def ttl_ms(ex: float | None, px: int | None) -> int:
     """A life of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
     if (ex is None) == (px is None):
-        raise InvalidArgument("a life is given in seconds, ex, or in milliseconds, px", field="ex")
+        raise InvalidArgument("give a TTL either in seconds (ex) or in milliseconds (px)", field="ex")
     field = "px" if ex is None else "ex"
     life: object = px
     if ex is not None:
         life = math.ceil(ex * 1000) if math.isfinite(ex) else None
     if isinstance(life, bool) or not isinstance(life, int) or not 0 < life < INT64_MAX // 2:
-        raise InvalidArgument(
-            f"{field}: a life is a number, longer than nothing, and its end fits into 64 bits", field=field
-        )
+        raise InvalidArgument(f"{field}: a TTL must be a positive number whose expiry fits into 64 bits", field=field)
     return life
 
 
@@ -224,7 +224,7 @@ def seconds(left_ms: int | None) -> float | None:
 def checked_delta(delta: int) -> int:
     """`delta` as the store takes it."""
     if not isinstance(delta, int):
-        raise InvalidArgument(f"delta: {delta!r} is no whole number", field="delta")
+        raise InvalidArgument(f"delta: {delta!r} is not a whole number", field="delta")
     if not -INT64_MAX - 1 <= delta <= INT64_MAX:
         raise InvalidArgument(f"{delta} does not fit into 64 bits", field="delta")
     return delta
@@ -233,5 +233,5 @@ def checked_delta(delta: int) -> int:
 def whole(answer: Any) -> int:
     """An answer that is a number."""
     if not isinstance(answer, int):
-        raise TypeError(f"the store answered {answer!r} where a number was wanted")
+        raise TypeError(f"the store answered {answer!r} instead of a number")
     return answer

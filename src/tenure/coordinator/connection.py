@@ -102,12 +102,12 @@ class Connection:
             return [self._reply() for _ in range(number)]
         if kind == b"%":
             return [(self._reply(), self._reply()) for _ in range(number)]
-        raise ConnectionError("this is no reply")
+        raise ConnectionError("the member's reply is malformed")
 
     def _line(self) -> bytes:
         while (end := self._received.find(b"\r\n", self._at)) < 0:
             if len(self._received) - self._at > MOST_LINE:
-                raise ConnectionError("this is no reply")
+                raise ConnectionError("the member's reply is malformed")
             size = self._receive_into(self._room)
             self._received = self._received[self._at :] + self._room[:size]
             self._at = 0

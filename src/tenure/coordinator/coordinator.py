@@ -64,7 +64,7 @@ class Coordinator:
             forward: whether a member that does not lead passes writes on to the leader; False: they raise `NotLeader`.
         """
         if machine is not None and machine is not getattr(engine, "state_machine", machine):
-            raise InvalidArgument("machine: the engine applies to another one; leave it out", field="machine")
+            raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
         self.engine = engine
         self._machine = getattr(engine, "state_machine", machine)
         self._kv: KeyValue | None = None
@@ -172,7 +172,7 @@ class Coordinator:
             from tenure.coordinator.keyvalue import KeyValue
 
             if not isinstance(self._machine, KeyValueMachine):
-                raise InvalidArgument("engine: its state machine is no KeyValueMachine", field="engine")
+                raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
             self._kv = KeyValue(self, self._machine)
         return self._kv
 

@@ -39,7 +39,7 @@ LOOK_S = 0.05  # between two looks at the clock while a loss is awaited: a wait 
 MOST_NAME = 1000
 GRACE_S = 5.0  # for the answer, where a lock is not had in time
 WITHDRAWAL_S = 1.0  # for which a caller that gives up waits until the lock is certainly not left with it
-TAKEN = "somebody else has the lock"
+TAKEN = "another client has the lock"
 
 Steps: TypeAlias = "Generator[tuple[bytes, float | None], ProposalResult, None]"  # requests and their time limits
 
@@ -55,7 +55,7 @@ class Claim:
     def __init__(self, name: bytes, ttl: float) -> None:
         self._name = name
         if len(self._name) > MOST_NAME:
-            raise InvalidArgument(f"name: a lock's has {MOST_NAME} bytes at most", field="name")
+            raise InvalidArgument(f"name: a lock's name has {MOST_NAME} bytes at most", field="name")
         self._ttl_ms = ttl_ms(ttl, None)
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN

@@ -46,7 +46,7 @@ class Store(KeyValue):
         """Own `engine`, whose state machine is a `KeyValueMachine`."""
         machine = engine.state_machine
         if not isinstance(machine, KeyValueMachine):
-            raise InvalidArgument("engine: its state machine is no KeyValueMachine", field="engine")
+            raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
         self.engine = engine
         self._endpoints = contextlib.ExitStack()
         self.coordinator = Coordinator(engine)

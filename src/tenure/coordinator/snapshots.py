@@ -96,5 +96,5 @@ class Snapshot:
 
     def _open(self) -> Instant:
         if self._instant is None:
-            raise Closed("this instant is not open")
+            raise Closed("this snapshot or transaction is not open")
         return self._instant

@@ -130,7 +130,7 @@ def judged(draft: Draft, result: ProposalResult) -> int:
     if said == transaction.CHANGED:
         raise Conflict("something that was read has changed meanwhile", key=draft.read(number))
     if said == transaction.FULL:
-        raise StoreFull("the store has reached max_memory_bytes: only what frees memory is carried out")
+        raise StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
     return number
 
 

@@ -336,7 +336,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         found = self._host.peers(self._calls.deadline_ns(None))
         if found is None:
             self._calls.check()
-            raise Timeout("the host did not say in time how it gets on with the others")
+            raise Timeout("the host did not report its peer connections in time")
         return tuple(
             PeerInfo(id, written(host, port), connected, since_ns / 1e9, trouble)
             for id, host, port, connected, since_ns, trouble, belongs in found
@@ -374,10 +374,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             if 0 <= deadline_ns <= time.monotonic_ns():
                 if self.leader is None:
                     raise Timeout(
-                        f"no leader is found, and only one can take member {id} in: start the members that have their "
-                        "directories, and if those are too few, see `tenure recover`"
+                        f"no leader is known, and only a leader can replace member {id}: start the members that "
+                        "still have their directories, and if those are too few, see `tenure recover`"
                     )
-                raise Timeout(f"member {id} has not caught up yet: it goes on")
+                raise Timeout(f"member {id} has not caught up yet; the replacement continues")
             self._calls.pause(deadline_ns)
         return found
 
@@ -392,7 +392,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         made = self._change_members(changes, timeout=timeout, meet_first=True)
         while self._further and self.member_id in made.voters and not self._aligned(made):
             if 0 <= deadline_ns <= time.monotonic_ns():
-                logger.warning("member %d: further groups still follow a change of members", self.member_id)
+                logger.warning("member %d: some groups are still applying a membership change", self.member_id)
                 break
             self._calls.pause(deadline_ns)
         return made
@@ -440,7 +440,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
                 if behind is None:
                     raise
         raise LearnerBehind(
-            f"member {behind.id} follows, but has not caught up in time: repeat the call to go on", id=behind.id
+            f"member {behind.id} is a learner, but has not caught up in time: repeat the call to continue", id=behind.id
         ) from behind
 
     def _dialled(self, address: str) -> str:
@@ -491,9 +491,9 @@ def load_request_languages() -> None:
 def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
     """The states of the groups behind the first."""
     if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
-        raise refuse("groups", f"{groups!r} is no number of groups, 1 to {MOST_GROUPS}")
+        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
-        raise refuse("groups", "more than one are for the native key-value store alone")
+        raise refuse("groups", "several groups need the native key-value store")
     return tuple(KeyValueMachine() for _ in range(groups - 1))
 
 

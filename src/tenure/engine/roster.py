@@ -1,7 +1,7 @@
 """The file `members` of a data directory: the group's initial configuration and its address book.
 
 The log records membership changes, but not the configuration that they start from. That is the *base*: the
-configuration at `base_index`, which is 0 unless the group was recovered or converted. Changes at or below that index
+configuration at `base_index`, which is 0 unless the group was recovered. Changes at or below that index
 are already part of the base.
 
 The *book* has an entry for every member ever known, with the log index that added it and the number of the start that

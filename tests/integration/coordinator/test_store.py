@@ -159,7 +159,7 @@ def test_the_package_shows_what_it_has():
 
 @pytest.mark.parametrize("delta", [1.5, "3", None])
 def test_a_number_grows_by_whole_numbers(store, delta):
-    with pytest.raises(InvalidArgument, match="no whole number"):
+    with pytest.raises(InvalidArgument, match="not a whole number"):
         store.increment("n", delta)
     assert store.get("n") is None
 

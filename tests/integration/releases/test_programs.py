@@ -271,9 +271,9 @@ def test_an_engine_of_ones_own_runs_under_a_coordinator_that_is_told_the_machine
     for request in engine.seen:
         copy.apply(request)
     assert copy.get(b"a") == b"2"
-    with pytest.raises(InvalidArgument, match="no KeyValueMachine"):
+    with pytest.raises(InvalidArgument, match="not a KeyValueMachine"):
         Coordinator(engine, close_engine=False).kv  # noqa: B018 - raises
-    with pytest.raises(InvalidArgument, match="another one"):
+    with pytest.raises(InvalidArgument, match="a different state machine"):
         Coordinator(engine.engine, machine=KeyValueMachine())
 
 

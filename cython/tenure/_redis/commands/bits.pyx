@@ -259,7 +259,7 @@ cdef void bitop(Call* c) noexcept nogil:
 
 declare(b"bitcount", bitcount, -2, FLAG_READ, 1, 1, 1, GROUP_BITMAP, b"2.6.0", b"Counts the bits that are set.")
 declare(b"bitop", bitop, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 2, -1, 1, GROUP_BITMAP, b"2.6.0",
-        b"Stores what several strings make bit by bit.")
+        b"Stores the result of a bitwise operation on strings.")
 declare(b"bitpos", bitpos, -3, FLAG_READ, 1, 1, 1, GROUP_BITMAP, b"2.8.7", b"Finds the first bit that is set, or not.")
 declare(b"getbit", getbit, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_BITMAP, b"2.2.0", b"Returns a bit.")
 declare(b"setbit", setbit, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_BITMAP, b"2.2.0", b"Sets a bit and returns the old one.")

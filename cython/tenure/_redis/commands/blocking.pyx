@@ -137,20 +137,20 @@ cdef void brpoplpush(Call* c) noexcept nogil:
 
 
 declare(b"blmove", blmove, 6, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT, 1, 2, 1, GROUP_LIST,
-        b"6.2.0", b"Moves an element between two lists, and waits for one.")
+        b"6.2.0", b"Moves an element between two lists; blocks until there is one.")
 declare(b"blmpop", blmpop, -5, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_LIST,
-        b"7.0.0", b"Takes elements out of the first list that has any, and waits for one.")
+        b"7.0.0", b"Pops elements from the first non-empty list; blocks until there is one.")
 declare(b"blpop", blpop, -3, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT, 1, -2, 1, GROUP_LIST,
-        b"2.0.0", b"Takes the first element out of one of several lists, and waits for one.")
+        b"2.0.0", b"Pops the first element of one of several lists; blocks until there is one.")
 declare(b"brpop", brpop, -3, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT, 1, -2, 1, GROUP_LIST,
-        b"2.0.0", b"Takes the last element out of one of several lists, and waits for one.")
+        b"2.0.0", b"Pops the last element of one of several lists; blocks until there is one.")
 declare(b"brpoplpush", brpoplpush, 4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT, 1, 2, 1, GROUP_LIST,
-        b"2.2.0", b"Moves the last element to the front of a list, and waits for one.")
+        b"2.2.0", b"Moves the last element to the front of a list; blocks until there is one.")
 declare(b"bzmpop", bzmpop, -5, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET,
-        b"7.0.0", b"Takes members out of the first sorted set that has any, and waits for one.")
+        b"7.0.0", b"Pops members from the first non-empty sorted set; blocks until there is one.")
 declare(b"bzpopmax", bzpopmax, -3, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_FAST, 1, -2, 1,
         GROUP_SORTED_SET, b"5.0.0",
-        b"Takes the member with the highest score out of one of several sorted sets, and waits for one.")
+        b"Pops the member with the highest score from one of several sorted sets; blocks until there is one.")
 declare(b"bzpopmin", bzpopmin, -3, FLAG_WRITE | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_FAST, 1, -2, 1,
         GROUP_SORTED_SET, b"5.0.0",
-        b"Takes the member with the lowest score out of one of several sorted sets, and waits for one.")
+        b"Pops the member with the lowest score from one of several sorted sets; blocks until there is one.")

@@ -77,7 +77,7 @@ cdef bint memory_doctor(ClientSide* s, Client* c, const Key* arguments, uint32_t
 
 
 cdef bint memory_malloc(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return bulk_text(&c.output, b"The allocator tells nothing: see INFO memory.")
+    return bulk_text(&c.output, b"No allocator statistics are available: see INFO memory.")
 
 
 cdef int64_t resident_bytes() noexcept nogil:
@@ -148,7 +148,7 @@ cdef int refuse_all(
 
 cdef const char* NO_CLUSTER = b"-ERR This instance has cluster support disabled\r\n"
 cdef const char* NO_ACL_FILE = b"-ERR users are kept by the group itself: there is no file to load or save\r\n"
-cdef const char* NO_ACL_LOG = b"-ERR what was refused to whom is not kept here\r\n"
+cdef const char* NO_ACL_LOG = b"-ERR tenure keeps no log of refused commands\r\n"
 cdef const char* REPLICATION = (
     b"-ERR the members replicate by themselves: see `tenure status`, `tenure members` and `tenure transfer-leader`\r\n")
 cdef const char* NO_MODULES = b"-ERR modules cannot be loaded: use functions, or a state machine of your own\r\n"
@@ -164,7 +164,8 @@ add(b"save", 1, DONE, NULL, GROUP_SERVER, b"1.0.0", b"Does nothing: acknowledged
 add(b"bgsave", -1, b"+Background saving started\r\n", NULL, GROUP_SERVER, b"1.0.0", b"The same as SAVE.")
 add(b"bgrewriteaof", 1, b"+Background append only file rewriting started\r\n", NULL, GROUP_SERVER, b"1.0.0",
     b"Does nothing: the log is shortened automatically.")
-declare(b"acl", NULL, -2, FLAG_ADMIN | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"6.0.0", b"Who may do what.")
+declare(b"acl", NULL, -2, FLAG_ADMIN | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"6.0.0", b"Manages users and their "
+                                                                                        b"permissions.")
 add_open(b"acl|whoami", 2, acl_whoami, GROUP_SERVER, b"6.0.0", b"Returns the user of this connection.")
 add_open(b"acl|cat", -2, acl_cat, GROUP_SERVER, b"6.0.0", b"Lists the categories of commands, or the commands of one.")
 add_open(b"acl|genpass", -2, acl_genpass, GROUP_SERVER, b"6.0.0", b"Makes a password of random bits.")
@@ -176,29 +177,30 @@ add(b"acl|deluser", -3, NULL, acl_deluser, GROUP_SERVER, b"6.0.0", b"Removes use
 add(b"acl|dryrun", -4, NULL, acl_dryrun, GROUP_SERVER, b"7.0.0", b"Checks whether a user may run a command.")
 refuse_all((b"acl|load", b"acl|save"), NO_ACL_FILE, GROUP_SERVER, b"6.0.0", b"Is refused: the group keeps its users.")
 refuse(b"acl|log", NO_ACL_LOG, GROUP_SERVER, b"6.0.0", b"Is refused: refusals are not kept.")
-declare(b"memory", NULL, -2, 0, 0, 0, 0, GROUP_SERVER, b"4.0.0", b"What memory is used for.")
+declare(b"memory", NULL, -2, 0, 0, 0, 0, GROUP_SERVER, b"4.0.0", b"Reports memory usage.")
 add_open(b"memory|doctor", 2, memory_doctor, GROUP_SERVER, b"4.0.0", b"Refers to INFO and the metrics.")
 add_open(b"memory|malloc-stats", 2, memory_malloc, GROUP_SERVER, b"4.0.0", b"Refers to INFO.")
 add_open(b"memory|stats", 2, memory_stats, GROUP_SERVER, b"4.0.0", b"Shows the memory of this process and of its keys.")
 add(b"memory|purge", 2, DONE, NULL, GROUP_SERVER, b"4.0.0", b"Does nothing: memory is freed automatically.")
-declare(b"module", NULL, -2, FLAG_ADMIN, 0, 0, 0, GROUP_SERVER, b"4.0.0", b"There are none.")
-add(b"module|list", 2, NONE, NULL, GROUP_SERVER, b"4.0.0", b"There are none.")
+declare(b"module", NULL, -2, FLAG_ADMIN, 0, 0, 0, GROUP_SERVER, b"4.0.0", b"Modules are not supported.")
+add(b"module|list", 2, NONE, NULL, GROUP_SERVER, b"4.0.0", b"Modules are not supported.")
 refuse_all((b"module|load", b"module|loadex", b"module|unload"), NO_MODULES, GROUP_SERVER, b"4.0.0",
-           b"Is refused: there are functions, and state machines of one's own.")
+           b"Is refused: use functions, or your own state machine.")
 refuse_all((b"asking", b"cluster", b"readonly", b"readwrite"), NO_CLUSTER, GROUP_CLUSTER, b"3.0.0",
            b"Is refused, as by a Redis that is no part of a Redis Cluster.")
 refuse_all((b"failover", b"psync", b"replconf", b"replicaof", b"slaveof", b"sync"), REPLICATION, GROUP_SERVER,
            b"1.0.0", b"Is refused: the members replicate by themselves.")
-add(b"slowlog", -2, NULL, slowlog, GROUP_SERVER, b"2.2.12", b"The last commands that took more than 10 ms to be answered.")
+add(b"slowlog", -2, NULL, slowlog, GROUP_SERVER, b"2.2.12", b"Lists the last commands that took more than 10 ms.")
 add(b"monitor", 1, NULL, monitor, GROUP_SERVER, b"1.0.0", b"Shows the commands of this member's clients as they arrive.")
-declare(b"latency", NULL, -2, FLAG_ADMIN, 0, 0, 0, GROUP_SERVER, b"2.8.13", b"Nothing: SLOWLOG and the metrics tell more.")
+declare(b"latency", NULL, -2, FLAG_ADMIN, 0, 0, 0, GROUP_SERVER, b"2.8.13", b"Reports nothing: see SLOWLOG and the "
+                                                                            b"metrics.")
 add(b"latency|latest", 2, NONE, NULL, GROUP_SERVER, b"2.8.13", b"Returns nothing: see SLOWLOG.")
 add(b"latency|history", 3, NONE, NULL, GROUP_SERVER, b"2.8.13", b"Returns nothing.")
 add(b"latency|histogram", -2, NONE, NULL, GROUP_SERVER, b"7.0.0", b"Returns nothing: see the metrics.")
 add(b"latency|reset", -2, b":0\r\n", NULL, GROUP_SERVER, b"2.8.13", b"Does nothing.")
 refuse_all((b"latency|doctor", b"latency|graph"), SEE_METRICS, GROUP_SERVER, b"2.8.13",
            b"Is refused: SLOWLOG, `tenure status` and the metrics tell more.")
-refuse(b"debug", b"-ERR DEBUG command not allowed: there is nothing of the kind here\r\n", GROUP_SERVER, b"1.0.0",
+refuse(b"debug", b"-ERR DEBUG command not allowed: tenure does not implement it\r\n", GROUP_SERVER, b"1.0.0",
        b"Is refused, as by a Redis whose settings do not allow it.")
 add(b"lolwut", -1, b"$7\r\ntenure\n\r\n", NULL, GROUP_SERVER, b"5.0.0", b"Returns the version.")
 refuse(
