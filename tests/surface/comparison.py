@@ -18,8 +18,9 @@ Facts = Mapping[str, Any]
 def expanded(names: Mapping[str, str], others: Mapping[str, str]) -> dict[str, str]:
     """Python names with what `= PATH` stands for, and all that is below it, where the others do not say the same."""
     found = dict(names)
+    parents = {name.rpartition(".")[0] for name in (*names, *others)}  # a class that later became an alias has members
     for name, what in names.items():
-        if what.startswith("= ") and what != others.get(name):
+        if what.startswith("= ") and (what != others.get(name) or name in parents):
             home = what[2:]
             below = {f"{name}{path[len(home) :]}": one for path, one in names.items() if path.startswith(f"{home}.")}
             found |= below | {name: names[home]}
