@@ -23,7 +23,9 @@ Environment:
 
 from __future__ import annotations
 
+import functools
 import gc
+import hashlib
 import os
 import re
 import shutil
@@ -32,12 +34,14 @@ import sys
 import sysconfig
 import threading
 import time
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
+from setuptools.errors import CompileError
 from setuptools.modified import newer_group
 
 ROOT = Path(__file__).resolve().parent
@@ -45,6 +49,7 @@ SOURCES = Path("cython")
 PACKAGES = Path("src")
 GENERATED = Path("build/cython")
 PROOF_SOURCES = GENERATED / "proof"
+TRANSLATED = Path(os.environ.get("CYTHON_CACHE_DIR") or "build/translated")
 PRECOMPILED = SOURCES / "precompiled.hpp"
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
@@ -100,15 +105,9 @@ PROOF_NAMES = dict.fromkeys(("tenure._raft", "tenure._dev.raft"), "tenure._dev.p
 STAGE_NAMES = dict.fromkeys(
     ("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
 )
-EMPTY_ARCHIVE_BYTES = 100
+CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.]+))", re.MULTILINE)
+INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"(tenure/[^"]+)"')
 TELL_S = 15.0
-
-
-def forget_failures() -> None:
-    """Cython's cache keeps an empty archive of what did not compile, and hands it out once the source is mended."""
-    for archive in Path(os.environ.get("CYTHON_CACHE_DIR") or "build/translated").rglob("*.zip"):
-        if archive.stat().st_size < EMPTY_ARCHIVE_BYTES:
-            archive.unlink(missing_ok=True)
 
 
 def jobs() -> int:
@@ -217,19 +216,58 @@ def extensions() -> list[Extension]:
     return found
 
 
-def with_included_headers(headers: list[str]) -> list[str]:
-    """Add the headers of ours that these headers include, at any depth: Cython knows only the first step."""
-    found: list[str] = []
-    waiting = list(headers)
-    while waiting:
-        header = waiting.pop()
-        if header in found:
-            continue
-        found.append(header)
-        if header.endswith(".hpp") and Path(header).exists():
-            included = re.findall(r'^\s*#\s*include\s+"(tenure/[^"]+)"', Path(header).read_text(), re.MULTILINE)
-            waiting.extend(str(SOURCES / name) for name in included)
+@functools.cache
+def named_in(source: Path) -> set[Path]:
+    """The declarations and headers of ours that a source names."""
+    text = source.read_text()
+    names = [f"{(first or second).replace('.', '/')}.pxd" for first, second in CIMPORT.findall(text)]
+    candidates = [root / name for name in (*names, *INCLUDE.findall(text)) for root in (SOURCES, PROOF_SOURCES)]
+    return set(filter(Path.exists, candidates))
+
+
+def inputs_of(source: Path) -> list[Path]:
+    """Every file of ours that a module is made from.
+
+    `cythonize` would search all of `sys.path` for each cimported name, which takes ten seconds of every build.
+    """
+    found: set[Path] = set()
+    fresh = set(filter(Path.exists, (source, source.with_suffix(".pxd"))))
+    while fresh:
+        found |= fresh
+        fresh = set().union(*map(named_in, fresh)) - found
     return sorted(found)
+
+
+def translate(name: str, source: Path, inputs: list[Path]) -> Path:
+    """Translate a module to C++, unless the cache has it for the same inputs. Returns the C++ file."""
+    import Cython
+
+    digest = hashlib.sha256(repr((name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
+    for path in inputs:
+        if path.suffix != ".hpp":
+            digest.update(hashlib.sha256(path.read_bytes()).digest())
+    cached = TRANSLATED / f"{digest.hexdigest()}.cpp"
+    target = GENERATED / "cpp" / source.with_suffix(".cpp")
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if cached.exists():
+        replace_file(target, cached.read_text())
+        return target
+
+    from Cython.Compiler import Main
+
+    options = Main.CompilationOptions(
+        cplus=True,
+        include_path=[str(SOURCES), str(PROOF_SOURCES)],
+        compiler_directives=dict(DIRECTIVES),
+        output_file=str(target),
+    )
+    # Cython allocates millions of objects for a module. By default, the collector scans them again and again.
+    gc.set_threshold(300_000, 1, 1)
+    if Main.compile_single(str(source), options, name).num_errors:
+        raise CompileError(f"Cython cannot translate {source}")
+    TRANSLATED.mkdir(parents=True, exist_ok=True)
+    replace_file(cached, target.read_text())
+    return target
 
 
 class Tenure(Distribution):
@@ -253,28 +291,20 @@ class BuildExt(build_ext):
     def run(self) -> None:
         require_linux()
         self.parallel = self.parallel or jobs()
-        from Cython.Build import cythonize
-
-        forget_failures()
-        # What Cython makes of a module is the same whatever g++ is told of it, so its cache need not hear of that.
-        translated = cythonize(
-            [
-                Extension(module.name, module.sources, language="c++", include_dirs=[str(SOURCES)])
-                for module in self.extensions
-            ],
-            include_path=[str(SOURCES), str(PROOF_SOURCES)],
-            build_dir=str(GENERATED / "cpp"),
-            compiler_directives=DIRECTIVES,
-            nthreads=jobs(),
-            cache="CYTHON_CACHE_DIR" in os.environ,
-            quiet=not self.distribution.verbose,
-        )
-        for module, result in zip(self.extensions, translated, strict=True):
-            module.sources = result.sources
-            module.depends = with_included_headers(result.depends)
+        self.translate_all()
         self.finished, self.told_s = 0, time.monotonic()
         self.header_lock, self.header_is_compiled = threading.Lock(), False
         super().run()
+
+    def translate_all(self) -> None:
+        """Give each module its C++ source, and the files whose change makes it out of date."""
+        names = [module.name for module in self.extensions]
+        sources = [Path(module.sources[0]) for module in self.extensions]
+        inputs = list(map(inputs_of, sources))
+        with ProcessPoolExecutor(jobs()) as pool:
+            translated = pool.map(translate, names, sources, inputs)
+            for module, target, paths in zip(self.extensions, translated, inputs, strict=True):
+                module.sources, module.depends = [str(target)], list(map(str, paths))
 
     def build_extension(self, ext: Extension) -> None:
         """Compile one module. Now and then a line says how far that is: all of them take minutes."""
@@ -360,10 +390,7 @@ class BDistWheel(bdist_wheel):
 if ABI3 and (sys.version_info < ABI3_VERSION or sysconfig.get_config_var("Py_GIL_DISABLED")):
     raise SystemExit("TENURE_ABI3=1 needs CPython 3.12 or later with the GIL; build without it for this interpreter")
 
-# Cython allocates millions of objects for a module. By default, the collector scans them again and again.
-gc.set_threshold(1_000_000)
-
-if __name__ == "__main__":  # Cython's workers may import this file, too
+if __name__ == "__main__":  # the workers that translate may import this file, too
     os.chdir(ROOT)
     generate_proof_sources()
     setup(

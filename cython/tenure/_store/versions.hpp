@@ -5,7 +5,7 @@
 
 #include <atomic>
 #include <cstdint>
-#include <mutex>
+#include <pthread.h>
 #include <new>
 
 namespace tenure {
@@ -42,14 +42,14 @@ inline bool slot_is_intact(const ReaderSlot* slot) noexcept {
 inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
 struct Gate {
-    std::mutex mutex;                 // held for a few instructions, to begin or end a long hold
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held for a few instructions, to begin or end a long hold
     std::atomic<uint32_t> changes{0};  // how often a hold began, or ended that the writer knows; counted with the mutex held
 };
 
 inline Gate* gate_new() noexcept { return new (std::nothrow) Gate(); }
 inline void gate_free(Gate* gate) noexcept { delete gate; }
-inline void gate_enter(Gate* gate) noexcept { gate->mutex.lock(); }
-inline void gate_leave(Gate* gate) noexcept { gate->mutex.unlock(); }
+inline void gate_enter(Gate* gate) noexcept { pthread_mutex_lock(&gate->mutex); }
+inline void gate_leave(Gate* gate) noexcept { pthread_mutex_unlock(&gate->mutex); }
 // release: seen by a writer that finds the slot free which the reader gives up after this.
 inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::memory_order_release); }
 
