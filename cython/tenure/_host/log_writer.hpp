@@ -1,25 +1,15 @@
 // Memory of the log writer; the logic is in log_writer.pyx.
 #pragma once
-#include <pthread.h>
-
 #include <atomic>
 #include <cstdint>
 #include <new>
 
-#include "tenure/_core/queue.hpp"
-#include "tenure/_core/wakeup.hpp"
+#include "tenure/_host/worker.hpp"
 
 namespace tenure {
 
-struct Writer {
-    Queue todo;
-    Queue done;
-    Wakeup wakeup;
-    LoopWakeup* loop;
+struct Writer : Worker {
     void* wal;
-    pthread_t thread;
-    size_t in_flight;
-    std::atomic<uint32_t> stopping;
     std::atomic<uint64_t> batches;
     std::atomic<uint64_t> jobs;
     std::atomic<int64_t> busy_since_ns;

@@ -3,10 +3,9 @@
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
-from tenure._core.posix cimport pthread_t
-from tenure._core.queue cimport Queue
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup, Wakeup
+from tenure._core.wakeup cimport LoopWakeup
+from tenure._host.worker cimport Worker
 from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.wal cimport Wal
 
@@ -22,19 +21,12 @@ cdef struct WriteJob:
 
 
 cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
-    cdef cppclass Writer:
-        Queue todo              # the loop pushes, the writer pops
-        Queue done              # the writer pushes, the loop pops
+    cdef cppclass Writer(Worker):
         atomic[uint64_t] batches
         atomic[uint64_t] jobs
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
         atomic[int64_t] pinned_by       # the group that keeps the oldest of many segments, as 1 + its number; 0 = none does
-        Wakeup wakeup
-        LoopWakeup* loop
-        size_t in_flight        # pushed and not taken back; the loop's
         void* wal               # Wal*; touched by the writer's thread only
-        pthread_t thread
-        atomic[uint32_t] stopping
 
     Writer* writer_new() noexcept
     void writer_free(Writer* writer) noexcept

@@ -7,12 +7,12 @@ back with the code, and the loop fails their members.
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
-from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.posix cimport pthread_join, thread_start
-from tenure._core.queue cimport PUSHED, queue_free, queue_open, queue_pop_batch, queue_push
+from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
+from tenure._host.worker cimport Worker, worker_start, worker_stop, worker_take_done
 from tenure._raft.types cimport entries_release
 from tenure._storage.error cimport STORAGE_OK
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_flush, wal_segments
@@ -53,14 +53,14 @@ cdef void look_for_pins(Writer* writer) noexcept nogil:
 
 
 cdef void* writer_body(void* argument) noexcept nogil:
-    cdef Writer* writer = <Writer*>argument
+    cdef Writer* writer = <Writer*><Worker*>argument
     cdef WriteJob* jobs[MAX_JOBS]
     cdef size_t count, i
     cdef int code
     while True:
         count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
         if count == 0:
-            # acquire: pairs with the release in writer_stop; what was pushed before it is seen by one more look
+            # acquire: pairs with the release in worker_stop; what was pushed before it is seen by one more look
             if writer.stopping.load(memory_order_acquire) != 0:
                 count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
                 if count == 0:
@@ -86,11 +86,7 @@ cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil:
     if writer == NULL:
         return NULL
     writer.wal = wal
-    writer.loop = loop
-    if not queue_open(&writer.todo, MAX_JOBS) or not queue_open(&writer.done, MAX_JOBS) or thread_start(
-            &writer.thread, b"tenure-log", 0, writer_body, writer) != 0:
-        queue_free(&writer.todo)
-        queue_free(&writer.done)
+    if not worker_start(writer, loop, b"tenure-log", MAX_JOBS, MAX_JOBS, writer_body):
         writer_free(writer)
         return NULL
     return writer
@@ -105,25 +101,18 @@ cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil:
 
 
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil:
-    cdef size_t count = queue_pop_batch(&writer.done, <void**>jobs, limit)
-    writer.in_flight -= count
-    return count
+    return worker_take_done(writer, <void**>jobs, limit)
 
 
 cdef bint writer_has_room(const Writer* writer) noexcept nogil:
     return writer.in_flight < MAX_JOBS - SPARED_JOBS
 
 
+cdef void free_job(void* job) noexcept nogil:
+    write_job_free(<WriteJob*>job)
+
+
 cdef void writer_stop(Writer* writer) noexcept nogil:
-    cdef void* job
-    if writer == NULL:
-        return
-    # release: what was pushed before is visible to the thread that sees it
-    writer.stopping.store(1, memory_order_release)
-    wakeup_notify(&writer.wakeup)
-    pthread_join(writer.thread, NULL)
-    while queue_pop_batch(&writer.done, &job, 1):
-        write_job_free(<WriteJob*>job)
-    queue_free(&writer.todo)
-    queue_free(&writer.done)
-    writer_free(writer)
+    if writer != NULL:
+        worker_stop(writer, free_job)
+        writer_free(writer)

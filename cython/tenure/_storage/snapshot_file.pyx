@@ -770,31 +770,15 @@ cdef class SnapshotFolder:
 
     def verify(self, uint32_t group, uint64_t index, uint64_t term) -> tuple[records.Snapshot, int, int]:
         """Read a file to its end and keep nothing of it: what it says of itself, its size, the bytes of state in it."""
-        cdef SnapshotName name
-        cdef StorageError error
-        cdef SnapshotSource* source
-        cdef Vec[char] chunk
-        cdef int code = STORAGE_OK
-        name.index, name.term = index, term
-        memset(&chunk, 0, sizeof(chunk))
-        with nogil:
-            source = snapshot_open(&self.directory, group, &name, &error)
-        if source == NULL:
-            raise storage_exception(&error)
-        try:
-            with nogil:
-                code = snapshot_read(source, &chunk)
-                while code == STORAGE_OK and chunk.size:
-                    code = snapshot_read(source, &chunk)
-            if code != STORAGE_OK:
-                raise storage_exception(&source.error)
-            return snapshot_record(&source.snapshot), source.size, source.payload_bytes
-        finally:
-            chunk.release()
-            snapshot_source_close(source)
+        return self.read_through(group, index, term, None)
 
     def read(self, uint32_t group, uint64_t index, uint64_t term) -> tuple[records.Snapshot, bytes]:
         """The whole of a file, checked to its end."""
+        chunks = []
+        return self.read_through(group, index, term, chunks)[0], b"".join(chunks)
+
+    cdef tuple read_through(self, uint32_t group, uint64_t index, uint64_t term, list chunks):
+        """Returns what `verify` does. Appends the state to `chunks`, unless that is None."""
         cdef SnapshotName name
         cdef StorageError error
         cdef SnapshotSource* source
@@ -806,7 +790,6 @@ cdef class SnapshotFolder:
             source = snapshot_open(&self.directory, group, &name, &error)
         if source == NULL:
             raise storage_exception(&error)
-        found = []
         try:
             while True:
                 with nogil:
@@ -814,8 +797,9 @@ cdef class SnapshotFolder:
                 if code != STORAGE_OK:
                     raise storage_exception(&source.error)
                 if chunk.size == 0:
-                    return snapshot_record(&source.snapshot), b"".join(found)
-                found.append(chunk.data[:chunk.size])
+                    return snapshot_record(&source.snapshot), source.size, source.payload_bytes
+                if chunks is not None:
+                    chunks.append(chunk.data[:chunk.size])
         finally:
             chunk.release()
             snapshot_source_close(source)

@@ -137,10 +137,6 @@ cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
     return digest_bytes(item_content(item), item.key_size, value + item.type)
 
 
-cdef uint64_t digest_of_element(Key key, uint64_t value) noexcept nogil:
-    return digest_bytes(key.bytes, key.size, value)
-
-
 cdef Blob* blob_new(Versions* v, uint64_t size) noexcept nogil:
     cdef Blob* blob = <Blob*>space_take(v.space, sizeof(Blob) + size)
     blob.references = 1
@@ -177,10 +173,6 @@ cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Ke
     blob.digest = digest_bytes(value.bytes, value.size, 0)
     place = space_place(v.base, blob)
     return item_new(v, front, key, type, FORM_BLOB, <char*>&place, sizeof(place))
-
-
-cdef inline Key bare_key(const Item* item) noexcept nogil:
-    return item_key(item, BY_KEY)
 
 
 cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:

@@ -39,10 +39,6 @@ cdef Item* cursor_item(const Cursor* c) noexcept nogil                          
 cdef void cursor_next(Cursor* c) noexcept nogil
 cdef void cursor_back(Cursor* c) noexcept nogil
 
-# For many keys side by side: from a node to its child on the way to the key, which is fetched; 0 from a leaf. What the
-# search then reads is on its way while the other keys take their step.
-cdef uint32_t tree_step(const char* base, uint32_t node, Key key) noexcept nogil
-cdef void tree_step_item(const char* base, uint32_t leaf, Key key) noexcept nogil       # the last step: the item itself
 
 # ---- changing: the writer
 

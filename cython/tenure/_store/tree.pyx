@@ -189,26 +189,6 @@ cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil:
     return NULL
 
 
-cdef uint32_t tree_step(const char* base, uint32_t node, Key key) noexcept nogil:
-    cdef const Node* n = node_at(base, node)
-    cdef uint32_t child
-    if n.level == 0:
-        return 0
-    child = node_children(n)[child_of(base, n, key)]
-    fetch_lines(node_at(base, child), LEAF_LINES)
-    return child
-
-
-cdef void tree_step_item(const char* base, uint32_t leaf, Key key) noexcept nogil:
-    cdef const Node* n = node_at(base, leaf)
-    cdef int32_t i
-    if key.size < n.skip:
-        return
-    i = lower_leaf(leaf_heads(n), n.count, <uint32_t>head_in(n, key))
-    if i < n.count:
-        fetch(item_at(base, node_items(n)[i]))
-
-
 cdef uint64_t total(const Node* n) noexcept nogil:
     cdef uint64_t sum = 0
     cdef int32_t i

@@ -25,7 +25,6 @@ cdef struct Cursor:
 cdef uint8_t take8(Cursor* cursor) noexcept nogil
 cdef uint16_t take16(Cursor* cursor) noexcept nogil
 cdef uint32_t take32(Cursor* cursor) noexcept nogil
-cdef uint64_t take64(Cursor* cursor) noexcept nogil
 cdef inline size_t left(const Cursor* cursor) noexcept nogil:
     return <size_t> (cursor.end - cursor.at)
 

@@ -32,12 +32,6 @@ cdef uint32_t take32(Cursor* cursor) noexcept nogil:
     return value
 
 
-cdef uint64_t take64(Cursor* cursor) noexcept nogil:
-    cdef uint64_t value = 0
-    take(cursor, &value, 8)
-    return value
-
-
 cdef char* exact_copy(const char* data, size_t size) noexcept nogil:
     cdef char* copy = <char*> malloc(size if size else 1)
     if copy != NULL and size:

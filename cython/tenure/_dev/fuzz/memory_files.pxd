@@ -44,6 +44,5 @@ cdef MemoryFile* memory_put(
 cdef MemoryFile* memory_find(MemoryFolder* folder, const char* name) noexcept nogil
 # The named files of `source` into an empty folder. False without memory.
 cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept nogil
-cdef bint memory_same(const MemoryFolder* one, const MemoryFolder* other) noexcept nogil
 cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil             # files with a name
 cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil      # of those

@@ -101,23 +101,6 @@ cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept n
     return True
 
 
-cdef bint memory_same(const MemoryFolder* one, const MemoryFolder* other) noexcept nogil:
-    cdef size_t i
-    cdef const MemoryFile* file
-    cdef const MemoryFile* twin
-    if memory_count(one) != memory_count(other):
-        return False
-    for i in range(one.files.size):
-        file = &one.files.data[i]
-        if file.name[0] != 0:
-            twin = memory_find(<MemoryFolder*> other, file.name)
-            if twin == NULL or twin.bytes.size != file.bytes.size:
-                return False
-            if file.bytes.size and memcmp(twin.bytes.data, file.bytes.data, file.bytes.size) != 0:
-                return False
-    return True
-
-
 cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
     cdef size_t count = 0, i
     for i in range(folder.files.size):

@@ -16,5 +16,4 @@ cdef void disk_put_back(World* w, Member* m) noexcept nogil        # the process
 cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil  # entries up to and with it, which a snapshot holds
 cdef void disk_forget_writes(Member* m) noexcept nogil     # the process is gone
 cdef uint64_t disk_last_index(const Member* m) noexcept nogil
-cdef bint disk_holds(const Member* m, uint64_t index, uint64_t term) noexcept nogil
 cdef int64_t disk_delay(World* w, Member* m) noexcept nogil        # until a sync that begins now is done

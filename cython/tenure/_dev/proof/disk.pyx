@@ -30,12 +30,6 @@ cdef uint64_t disk_last_index(const Member* m) noexcept nogil:
     return m.durable_offset + m.durable.size
 
 
-cdef bint disk_holds(const Member* m, uint64_t index, uint64_t term) noexcept nogil:
-    if index <= m.durable_offset:
-        return True     # in the snapshot, which holds committed entries only
-    return index <= disk_last_index(m) and m.durable.data[index - m.durable_offset - 1].term == term
-
-
 cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
     cdef int64_t wait = max(m.disk_stalled_until_ns - w.now_ns, 0)
     if w.now_ns < m.disk_slow_until_ns:

@@ -1,25 +1,13 @@
 // Memory of the snapshot thread; the logic is in snapshotter.pyx.
 #pragma once
-#include <pthread.h>
-
-#include <atomic>
-#include <cstdint>
 #include <new>
 
-#include "tenure/_core/queue.hpp"
-#include "tenure/_core/wakeup.hpp"
+#include "tenure/_host/worker.hpp"
 
 namespace tenure {
 
-struct Snapshotter {
-    Queue todo;
-    Queue done;
-    Wakeup wakeup;
-    LoopWakeup* loop;
+struct Snapshotter : Worker {
     const void* directory;
-    pthread_t thread;
-    size_t in_flight;
-    std::atomic<uint32_t> stopping;
 };
 
 inline Snapshotter* snapshotter_new() noexcept { return new (std::nothrow) Snapshotter{}; }

@@ -1,13 +1,11 @@
 """The snapshot thread of a host: the one that reads and writes snapshot files, and whatever else may wait for a disk."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libcpp.atomic cimport atomic
 
-from tenure._core.posix cimport pthread_t
-from tenure._core.queue cimport Queue
 from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup, Wakeup
+from tenure._core.wakeup cimport LoopWakeup
+from tenure._host.worker cimport Worker
 from tenure._raft.types cimport Snapshot
 from tenure._storage.directory cimport Directory
 from tenure._storage.snapshot_file cimport SnapshotBytes
@@ -53,15 +51,8 @@ cdef struct SnapshotJob:
 
 
 cdef extern from "tenure/_host/snapshots/snapshotter.hpp" namespace "tenure" nogil:
-    cdef cppclass Snapshotter:
-        Queue todo              # the loop pushes, the thread pops
-        Queue done              # the thread pushes, the loop pops
-        Wakeup wakeup
-        LoopWakeup* loop
+    cdef cppclass Snapshotter(Worker):
         const void* directory   # const Directory*
-        pthread_t thread
-        size_t in_flight        # pushed and not taken back; the loop's
-        atomic[uint32_t] stopping
 
     Snapshotter* snapshotter_new() noexcept
     void snapshotter_free(Snapshotter* snapshotter) noexcept

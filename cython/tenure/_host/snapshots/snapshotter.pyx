@@ -15,14 +15,14 @@ socket.
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
 from libc.string cimport memset
-from libcpp.atomic cimport memory_order_acquire, memory_order_release
+from libcpp.atomic cimport memory_order_acquire
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.posix cimport pthread_join, thread_start
-from tenure._core.queue cimport PUSHED, queue_free, queue_open, queue_pop_batch, queue_push
+from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
+from tenure._host.worker cimport Worker, worker_start, worker_stop, worker_take_done
 from tenure._storage.directory cimport Directory, directory_identify
 from tenure._storage.error cimport (
     STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, StorageError, storage_code_of,
@@ -381,7 +381,7 @@ cdef bint is_answered(const SnapshotJob* job) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------- the thread
 
 cdef void* snapshotter_body(void* argument) noexcept nogil:
-    cdef Snapshotter* snapshotter = <Snapshotter*>argument
+    cdef Snapshotter* snapshotter = <Snapshotter*><Worker*>argument
     cdef SnapshotJob* job
     cdef Archive archive
     cdef int64_t began
@@ -414,11 +414,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
     if snapshotter == NULL:
         return NULL
     snapshotter.directory = directory
-    snapshotter.loop = loop
-    if not queue_open(&snapshotter.todo, 2 * MAX_JOBS) or not queue_open(&snapshotter.done, MAX_JOBS) or thread_start(
-            &snapshotter.thread, b"tenure-snapshot", 0, snapshotter_body, snapshotter) != 0:
-        queue_free(&snapshotter.todo)
-        queue_free(&snapshotter.done)
+    if not worker_start(snapshotter, loop, b"tenure-snapshot", 2 * MAX_JOBS, MAX_JOBS, snapshotter_body):
         snapshotter_free(snapshotter)
         return NULL
     return snapshotter
@@ -435,24 +431,15 @@ cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept 
 
 cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil:
     cdef SnapshotJob* job = NULL
-    if queue_pop_batch(&snapshotter.done, <void**>&job, 1) == 0:
-        return NULL
-    snapshotter.in_flight -= 1
+    worker_take_done(snapshotter, <void**>&job, 1)
     return job
 
 
+cdef void free_job(void* job) noexcept nogil:
+    snapshot_job_free(<SnapshotJob*>job)
+
+
 cdef void snapshotter_stop(Snapshotter* snapshotter) noexcept nogil:
-    cdef void* job
-    if snapshotter == NULL:
-        return
-    # release: what was pushed before is visible to the thread that sees it
-    snapshotter.stopping.store(1, memory_order_release)
-    wakeup_notify(&snapshotter.wakeup)
-    pthread_join(snapshotter.thread, NULL)
-    while queue_pop_batch(&snapshotter.todo, &job, 1):
-        snapshot_job_free(<SnapshotJob*>job)
-    while queue_pop_batch(&snapshotter.done, &job, 1):
-        snapshot_job_free(<SnapshotJob*>job)
-    queue_free(&snapshotter.todo)
-    queue_free(&snapshotter.done)
-    snapshotter_free(snapshotter)
+    if snapshotter != NULL:
+        worker_stop(snapshotter, free_job)
+        snapshotter_free(snapshotter)

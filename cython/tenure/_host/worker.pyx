@@ -1,0 +1,36 @@
+"""Starts and stops a worker thread of the host, and takes its finished jobs."""
+
+from libcpp.atomic cimport memory_order_release
+
+from tenure._core.posix cimport pthread_join, thread_start
+from tenure._core.queue cimport queue_free, queue_open, queue_pop_batch
+from tenure._core.wakeup cimport LoopWakeup, wakeup_notify
+
+
+cdef bint worker_start(
+        Worker* worker, LoopWakeup* loop, const char* name, size_t most_todo, size_t most_done, WorkerBody body) noexcept nogil:
+    worker.loop = loop
+    if queue_open(&worker.todo, most_todo) and queue_open(&worker.done, most_done):
+        if thread_start(&worker.thread, name, 0, body, worker) == 0:
+            return True
+    queue_free(&worker.todo)
+    queue_free(&worker.done)
+    return False
+
+
+cdef size_t worker_take_done(Worker* worker, void** jobs, size_t limit) noexcept nogil:
+    cdef size_t count = queue_pop_batch(&worker.done, jobs, limit)
+    worker.in_flight -= count
+    return count
+
+
+cdef void worker_stop(Worker* worker, FreeJob free_job) noexcept nogil:
+    cdef void* job
+    # release: the thread that sees this also sees the jobs that were pushed before
+    worker.stopping.store(1, memory_order_release)
+    wakeup_notify(&worker.wakeup)
+    pthread_join(worker.thread, NULL)
+    while queue_pop_batch(&worker.todo, &job, 1) or queue_pop_batch(&worker.done, &job, 1):
+        free_job(job)
+    queue_free(&worker.todo)
+    queue_free(&worker.done)
