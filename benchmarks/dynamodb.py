@@ -23,7 +23,7 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure.coordinator.store import free_addresses
+from tenure.engine.addresses import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -87,11 +87,6 @@ class Figure(NamedTuple):
 def item(number: int | str, count: str = "1") -> dict[str, Any]:
     """A small item."""
     return {"p": {"S": f"k{number}"}, "data": {"S": "x" * 100}, "n": {"N": count}}
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports that the kernel gives to no outgoing connection meanwhile."""
-    return [int(address.rpartition(":")[2]) for address in free_addresses(range(count)).values()]
 
 
 def call(port: int, operation: str, **members: Any) -> Any:

@@ -8,8 +8,6 @@ always running and with none at all: the difference is what the loop loses to th
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import socket
 import statistics
 import sys
 import tempfile
@@ -20,17 +18,10 @@ from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
+from tenure.engine.addresses import free_ports
 
 CLUSTER_ID = bytes(16)
 KEYS = 300_000
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 def cluster(folder: Path, size: int, config: Config) -> tuple[list[NativeEngine], list[KeyValueMachine]]:

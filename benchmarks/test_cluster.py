@@ -13,10 +13,11 @@ import time
 import pytest
 
 from tenure._bench.bare import BareMember
-from tenure._bench.live import KEY_SPACE, LiveMember, free_ports
+from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE
 from tenure._redis.codec import encode
+from tenure.engine.addresses import free_ports
 
 PAYLOAD = 64
 

@@ -25,6 +25,7 @@ from tests.faults.clients import Book, Connection, NoAnswerError
 from tests.faults.netns import Namespaces
 from tests.faults.proxy import Network
 from tests.faults.wall_clocks import WallClock
+from tests.ports import free_ports
 
 import tenure
 from tenure.sim.linearizability import Verdict, check
@@ -39,20 +40,6 @@ LIFETIME_S = 280
 POWER_LOSS = {"TENURE_STORAGE_FAULTS": "hold_unsynced"}
 # Refusals of a change that pass.
 PASSING = {"not_leader", "change_in_progress", "learner_behind", "would_lose_quorum", "proposal_refused", "overloaded"}
-PORTS = range(20_000, 32_000)  # below the range from which the kernel takes ports for outgoing connections
-
-
-def free_ports(count: int, source: random.Random) -> list[int]:
-    """Ports that nobody uses, and that nobody gets by chance while a member is down."""
-    found: list[int] = []
-    while len(found) < count:
-        port = source.choice(PORTS)
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            with contextlib.suppress(OSError):
-                probe.bind(("127.0.0.1", port))
-                found.append(port)
-    return sorted(set(found)) if len(set(found)) == count else free_ports(count, source)
 
 
 def wait_until(what: str, condition: Any, timeout_s: float, step_s: float = 0.01) -> Any:
@@ -148,7 +135,7 @@ class Cluster:
         self.connections: dict[int, Connection] = {}
         self.lifetime_s = lifetime_s
         self.clocks = {id: WallClock(folder, id) for id in self.members} if wall_clocks else {}
-        ports = free_ports(12, self.source)
+        ports = free_ports(12)
         self.redis_ports = dict(zip(self.members, ports[9:], strict=True))
         own = dict(zip(self.members, ports[:3], strict=True))
         self.addresses = {id: {peer: f"127.0.0.1:{port}" for peer, port in own.items()} for id in self.members}
@@ -239,7 +226,7 @@ class Cluster:
 
     def add(self, id: int) -> Process:
         """Start a member that the group does not know yet; it joins by a change of the group."""
-        (port,) = free_ports(1, self.source)
+        (port,) = free_ports(1)
         self.bootstrap = self.bootstrap or self.members
         known = {**next(iter(self.addresses.values())), id: f"127.0.0.1:{port}"}
         self.addresses[id] = known

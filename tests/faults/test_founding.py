@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.cluster import Cluster, free_ports, wait_until
+from tests.faults.cluster import Cluster, wait_until
+from tests.ports import free_ports
 
 pytestmark = pytest.mark.timeout(150)
 
@@ -257,7 +258,7 @@ def test_a_copy_learns_what_it_once_acknowledged_and_elects_nobody_who_lacks_it(
     cluster.kill(behind)
     write(cluster, "k", "new", among=(leader,))
     twin = 9
-    (port,) = free_ports(1, cluster.source)
+    (port,) = free_ports(1)
     cluster.identities[twin] = copied
     cluster.directories[twin] = tmp_path / "copy"
     cluster.addresses[twin] = {**cluster.addresses[copied], copied: f"127.0.0.1:{port}"}

@@ -17,8 +17,7 @@ from typing import Any
 
 import pytest
 from tests.integration.coordinator.serializability import Transaction, judge
-
-from tenure.coordinator.store import free_addresses
+from tests.ports import free_addresses
 
 MEMBERS = (1, 2, 3)
 READY_S = 30.0

@@ -14,7 +14,8 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.faults.cluster import ROOT, free_ports, tail, wait_until
+from tests.faults.cluster import ROOT, tail, wait_until
+from tests.ports import free_ports
 
 PROGRAM = Path(__file__).parent / "machine_process.py"
 
@@ -72,7 +73,7 @@ class Member:
 @pytest.mark.timeout(240)
 def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(tmp_path, seed, long):
     luck = random.Random(seed)
-    addresses = [f"127.0.0.1:{port}" for port in free_ports(3, luck)]
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
     members = [Member(tmp_path, id, addresses) for id in (1, 2, 3)]
     try:
         end = time.monotonic() + (300 if long else 20)

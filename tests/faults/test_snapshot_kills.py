@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.ports import free_port
 
 pytestmark = pytest.mark.alone  # how soon is part of what it says
 
@@ -49,14 +50,6 @@ async def run():
 
 asyncio.run(run())
 """
-
-
-def free_port():
-    import socket
-
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def live_and_die(folder: Path, seconds: float, faults: str):

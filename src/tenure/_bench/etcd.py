@@ -21,10 +21,11 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from tenure._bench import redis
-from tenure._bench.live import KEY_SPACE, free_ports
+from tenure._bench.live import KEY_SPACE
 from tenure._bench.redis import Answers
 from tenure._bench.results import Finding, Goal, found_in_turns
 from tenure._bench.timing import in_turns, processor_seconds
+from tenure.engine.addresses import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

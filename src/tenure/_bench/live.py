@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import socket
 import time
 from array import array
 from statistics import median
@@ -17,6 +16,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator, commands
 from tenure.engine import NativeEngine, State
+from tenure.engine.addresses import free_ports
 from tenure.engine.credentials import new_secret
 from tenure.engine.memory_limit import resident_bytes
 
@@ -31,15 +31,6 @@ __all__ = ["KEY_SPACE", "LiveCluster", "free_ports"]
 KEY_SPACE = 100_000
 PREPARED = 4096
 START_LIMIT_S = 15.0
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of loopback that nobody uses at this moment."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [int(one.getsockname()[1]) for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
 
 
 class LiveMember:

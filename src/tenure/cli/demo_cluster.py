@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-import random
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -21,6 +19,7 @@ from typing import IO, TYPE_CHECKING, Any, Self
 
 from tenure._core.clock import now_ns
 from tenure.admin.client import ask_status
+from tenure.engine.addresses import free_ports
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -35,7 +34,6 @@ STOP_S = 15.0
 ASK_EVERY_S = 0.1
 ASK_S = 0.5
 SILENT_NS = 400_000_000
-PORTS = range(20_000, 32_000)
 
 
 class DemoFailure(Exception):
@@ -244,24 +242,6 @@ def read_ready_line(member: Member, stream: IO[str], ready: threading.Event) -> 
             member.report = {"state": "follower", "lease_clock_ns": now_ns(), "pid": json.loads(line)["pid"]}
             member.heard_ns = now_ns()
     ready.set()
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of the loopback address that nobody listens on now.
-
-    They lie below those that the kernel gives to outgoing connections: while a member is down, no connection may take
-    its port, least of all a connection to that very port, which would then talk to itself.
-    """
-    with contextlib.ExitStack() as stack:
-        found: list[int] = []
-        for port in random.sample(PORTS, len(PORTS)):
-            one = stack.enter_context(socket.socket())
-            with contextlib.suppress(OSError):
-                one.bind(("127.0.0.1", port))
-                found.append(port)
-            if len(found) == count:
-                return found
-    raise DemoFailure("there are no free ports")
 
 
 class Watch:

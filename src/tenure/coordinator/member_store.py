@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import random
-import socket
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator.coordinator import Coordinator
 from tenure.coordinator.keyvalue import KeyValue
+from tenure.engine.addresses import free_ports
 from tenure.engine.cluster_name import UNNAMED
 from tenure.engine.native import NativeEngine
 from tenure.errors import AddressUnavailable, InvalidArgument
@@ -28,7 +27,6 @@ __all__ = ["Store", "free_addresses", "open_member"]
 
 T = TypeVar("T")
 
-PORTS = range(20_000, 32_768)  # below those that Linux gives to outgoing connections while a member is down
 ATTEMPTS = 5  # at a free port that somebody else takes before the member has it
 
 
@@ -126,16 +124,5 @@ def open_member(
 
 def free_addresses(ids: Iterable[T]) -> dict[T, str]:
     """A loopback address for each id on which nobody listens now; somebody may be faster, so be ready to try again."""
-    ports = random.SystemRandom().sample(PORTS, 1000)  # other than those of a test beside this one with the same seed
-    return {id: f"127.0.0.1:{port}" for id, port in zip(ids, filter(is_free, ports), strict=False)}
-
-
-def is_free(port: int) -> bool:
-    """Whether nobody listens there."""
-    with socket.socket() as one:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            one.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
+    wanted = list(ids)
+    return {id: f"127.0.0.1:{port}" for id, port in zip(wanted, free_ports(len(wanted)), strict=True)}

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from tests.ports import free_addresses
 
 import tenure.admin
-from tenure.coordinator.store import free_addresses
 from tenure.testing import Cluster
 
 from .endpoints import TOKEN

@@ -8,11 +8,11 @@ import sys
 import pytest
 from tests.integration.cli.processes import environment, wait_until
 from tests.integration.sharing.workers import keepers
+from tests.ports import free_addresses
 
 import tenure
 import tenure.admin
 from tenure.admin.client import ask_status, exchange
-from tenure.coordinator.store import free_addresses
 from tenure.errors import InvalidArgument
 
 from .endpoints import TOKEN

@@ -7,7 +7,6 @@ import json
 import os
 import select
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -18,14 +17,6 @@ from tenure.errors import TenureError
 
 TENURE = [sys.executable, "-m", "tenure.cli"]
 FAST = {"tick_s": 0.01, "heartbeat_s": 0.03, "election_timeout_s": 0.3}
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 def environment() -> dict[str, str]:

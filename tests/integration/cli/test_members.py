@@ -12,12 +12,13 @@ import threading
 import time
 
 import pytest
+from tests.ports import free_ports
 
 from tenure import Config
 from tenure import open as open_store
 from tenure.admin import serve
 
-from .processes import FAST, TENURE, Served, environment, free_ports, tenure, wait_until
+from .processes import FAST, TENURE, Served, environment, tenure, wait_until
 
 pytestmark = pytest.mark.timeout(180)
 

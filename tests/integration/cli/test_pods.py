@@ -6,10 +6,11 @@ import json
 import subprocess
 
 import pytest
+from tests.ports import free_ports
 
 from names import Names, own_names
 
-from .processes import FAST, Served, free_ports, tenure, wait_until
+from .processes import FAST, Served, tenure, wait_until
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -9,12 +9,13 @@ import stat
 
 import pytest
 import redis
+from tests.ports import free_ports
 
 from certificates import Authority
 from tenure.admin import ask_status, client_tls
 from tenure.engine.credentials import read_secrets
 
-from .processes import FAST, Served, free_ports, tenure, wait_until
+from .processes import FAST, Served, tenure, wait_until
 
 pytestmark = pytest.mark.timeout(120)
 

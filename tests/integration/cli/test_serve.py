@@ -14,8 +14,9 @@ import time
 import urllib.request
 
 import pytest
+from tests.ports import free_ports
 
-from .processes import FAST, Served, free_ports, tenure, wait_until
+from .processes import FAST, Served, tenure, wait_until
 
 pytestmark = pytest.mark.timeout(120)
 

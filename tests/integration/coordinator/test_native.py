@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
-import socket
 import time
 import uuid
 from statistics import median
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -23,11 +22,7 @@ pytestmark = pytest.mark.timeout(120)
 
 class Cluster:
     def __init__(self, directory, **settings) -> None:
-        with contextlib.ExitStack() as stack:
-            sockets = [stack.enter_context(socket.socket()) for _ in range(3)]
-            for one in sockets:
-                one.bind(("127.0.0.1", 0))
-            members = {id: f"127.0.0.1:{one.getsockname()[1]}" for id, one in enumerate(sockets, 1)}
+        members = free_addresses((1, 2, 3))
         config = Config(tick_s=0.01, heartbeat_s=0.05, election_timeout_s=0.5, **settings)
         cluster_id = uuid.uuid4()
         self.coordinators = []

@@ -10,10 +10,10 @@ import sys
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 import tenure
 from tenure import admin
-from tenure.coordinator.store import free_addresses
 from tenure.engine import NativeEngine
 from tenure.errors import AddressUnavailable, Closed, ForeignCluster, InvalidArgument, StorageError, Timeout, TooLarge
 from tenure.testing import Cluster

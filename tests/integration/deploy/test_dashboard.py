@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 from tests.integration.cli.processes import plain, wait_until
+from tests.ports import free_addresses
 
 import tenure.admin
 from certificates import Authority
 from tenure.admin.client import exchange
 from tenure.config import Config
-from tenure.coordinator.store import free_addresses
 from tenure.testing import Cluster
 
 DASHBOARD = Path(__file__).parents[3] / "deploy" / "grafana-dashboard.json"

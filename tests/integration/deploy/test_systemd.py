@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.integration.cli.processes import Served, plain
-
-from tenure.coordinator.store import free_addresses
+from tests.ports import free_addresses
 
 UNIT = Path(__file__).parents[3] / "deploy" / "tenure@.service"
 PROGRAM = "/opt/tenure/bin/tenure"

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 import click
 import tenure._redis.commands.every
 import tenure._redis.connections.session  # noqa: F401  their rows are in the table then
+from tests.ports import free_addresses
 
 from tenure import errors
 from tenure._redis.table import commands
@@ -28,7 +29,6 @@ from tenure.admin import ask_status
 from tenure.admin.report import metrics_text
 from tenure.cli.app import app
 from tenure.config import Config
-from tenure.coordinator.store import free_addresses
 
 from .documents import ROOT
 

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 
 import boto3
 from botocore.config import Config
-from tests.integration.cli.processes import FAST, Served, free_ports, wait_until
+from tests.integration.cli.processes import FAST, Served, wait_until
+from tests.ports import free_ports
 
 from dynamo import CREDENTIALS
 

@@ -8,7 +8,8 @@ from urllib.request import urlopen
 import boto3
 import pytest
 from botocore.exceptions import ClientError
-from tests.integration.cli.processes import Served, free_ports, tenure, wait_until
+from tests.integration.cli.processes import Served, tenure, wait_until
+from tests.ports import free_ports
 
 from certificates import Authority
 from dynamo import CREDENTIALS, THINGS

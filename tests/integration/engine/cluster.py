@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
-import socket
 import threading
 import time
+
+from tests.ports import free_addresses
 
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
@@ -41,16 +41,6 @@ class Dictionary:
             answers.append(self.values.get(key))
             self.values[key] = value
         return answers
-
-
-def free_addresses(ids):
-    """Addresses nobody listens on now; another process may take one, so callers must be ready to try again."""
-    with contextlib.ExitStack() as stack:
-        sockets = {id: stack.enter_context(socket.socket()) for id in ids}
-        for one in sockets.values():
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            one.bind(("127.0.0.1", 0))
-        return {id: f"127.0.0.1:{one.getsockname()[1]}" for id, one in sockets.items()}
 
 
 class Cluster:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure.config import Config
 from tenure.engine import NativeEngine
 from tenure.engine import roster as rosters
 from tenure.errors import AddressUnavailable, InvalidArgument
 
-from .cluster import CLUSTER_ID, Dictionary, free_addresses
+from .cluster import CLUSTER_ID, Dictionary
 
 
 def eventually(condition, seconds: float = 20.0):

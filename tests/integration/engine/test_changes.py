@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure import errors
 from tenure._host.python.host_core import BOOK_MEMBERS
@@ -14,7 +15,7 @@ from tenure.config import Config
 from tenure.engine import Change, MemberChange, Members, NativeEngine, State
 from tenure.engine import roster as rosters
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary, free_addresses
+from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
 
 SMALL_SNAPSHOTS = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20, snapshot_every=50)
 

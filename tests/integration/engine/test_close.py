@@ -14,12 +14,11 @@ import weakref
 from pathlib import Path
 
 import pytest
+from tests.ports import free_addresses
 
 import tenure
 from tenure import errors
 from tenure.engine import State
-
-from .cluster import free_addresses
 
 SOURCE = Path(tenure.__file__).parent.parent
 

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator, ShardedCoordinator
-from tenure.coordinator.store import free_addresses
 from tenure.engine import NativeEngine, State
 from tenure.engine.recovery import recover
 from tenure.errors import InvalidArgument

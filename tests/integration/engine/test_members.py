@@ -7,6 +7,7 @@ import threading
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure import errors
 from tenure._core.clock import now_ns
@@ -17,7 +18,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import Engine, Lease, LeaseProvider, LeaseReader, NativeEngine, State
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary, free_addresses
+from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
 
 
 def test_the_native_engine_has_every_capability(one):

@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure import errors
 from tenure.engine import NativeEngine, State
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary, free_addresses
+from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
 from .test_changes import eventually
 
 HOST = 2

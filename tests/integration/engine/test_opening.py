@@ -8,6 +8,7 @@ import threading
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure import errors
 from tenure._dev import file_faults
@@ -17,7 +18,7 @@ from tenure.config import Config
 from tenure.engine import Engine, LeaseProvider, LeaseReader, Members, NativeEngine, State, native
 from tenure.engine.first_release import EarlierCalls
 
-from .cluster import CLUSTER_ID, FAST, Dictionary, free_addresses
+from .cluster import CLUSTER_ID, FAST, Dictionary
 
 
 def open_alone(directory, address, *, machine=KeyValueMachine, config=FAST):

@@ -6,6 +6,7 @@ import asyncio
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
@@ -14,7 +15,7 @@ from tenure.engine import NativeEngine, State
 from tenure.engine.recovery import recover, survey
 from tenure.errors import ForeignCluster, InvalidArgument
 
-from .cluster import CLUSTER_ID, FAST, free_addresses
+from .cluster import CLUSTER_ID, FAST
 
 SNAPSHOTS = Config(
     heartbeat_s=FAST.heartbeat_s, election_timeout_s=FAST.election_timeout_s, segment_bytes=4 << 20, snapshot_every=5

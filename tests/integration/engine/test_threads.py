@@ -11,6 +11,7 @@ import threading
 import time
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure._host.python.host_core import PROPOSE, READ
 from tenure._store.machine import KeyValueMachine
@@ -26,7 +27,7 @@ from tenure.errors import (
     Timeout,
 )
 
-from .cluster import CLUSTER_ID, FAST, free_addresses
+from .cluster import CLUSTER_ID, FAST
 
 ROUNDS = 3
 BUSY_S = 0.3

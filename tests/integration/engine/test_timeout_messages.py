@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 from tests.integration.cli.processes import wait_until
+from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.store import free_addresses
 from tenure.errors import OutcomeUnknown, Timeout
 from tenure.testing import Cluster
 

@@ -11,11 +11,11 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.ports import free_addresses
 
 from tenure._core.clock import now_ns
 from tenure._redis.codec import encode
 from tenure._store.attached import Incompatible
-from tenure.coordinator.member_store import free_addresses
 from tenure.engine import State
 
 from .actors import KEYS, PATIENCE_S, Attached, Member, attach, open_reader, round_of, until

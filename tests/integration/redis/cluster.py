@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import random
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.faults.cluster import free_ports
+from tests.ports import free_port
 
 from tenure._host.python.host_core import HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
@@ -21,12 +20,6 @@ if TYPE_CHECKING:
 
 CLUSTER_ID = b"redis-front-test"
 LEADER = 3
-SOURCE = random.Random()
-
-
-def free_port() -> int:
-    """Not one that the kernel might give to an outgoing connection before it is listened on."""
-    return free_ports(1, SOURCE)[0]
 
 
 def wait_until(condition: Callable[[], Any], timeout_s: float = 30.0) -> Any:

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 import redis
+from tests.ports import free_port
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -21,7 +22,7 @@ from tenure.config import Config
 from tenure.engine import NativeEngine
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster, free_port, wait_until
+from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
 from .peers import lacking
 from .wire import Error, Status, Wire, encode
 

@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from tests.ports import free_port
 
-from .cluster import free_port, wait_until
+from .cluster import wait_until
 from .wire import Status, Wire
 
 CHILD = Path(__file__).parents[3] / "benchmarks" / "resp.py"

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.ports import free_port
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -18,7 +19,7 @@ from tenure.engine import NativeEngine
 from tenure.engine.native import MOST_IO_THREADS
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster, free_port, wait_until
+from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
 from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:

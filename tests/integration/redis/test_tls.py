@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from tests.ports import free_port
 
 from certificates import Authority
 from tenure._store.machine import KeyValueMachine
@@ -21,7 +22,7 @@ from tenure.engine import NativeEngine, State
 from tenure.engine.credentials import new_secret
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, free_port, wait_until
+from .cluster import CLUSTER_ID, wait_until
 
 PASSWORD = "a password"
 

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 import hashlib
 import re
-import socket
 import threading
 import time
 from pathlib import Path
 
 import pytest
+from tests.ports import free_port
 
 from tenure.config import Config, check_listen_address
 from tenure.coordinator import Coordinator, KeyValueMachine
@@ -37,9 +37,7 @@ def test_the_upgrade_page_names_each_line():
 
 def address() -> str:
     """One of this machine, which nobody listens on now."""
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{one.getsockname()[1]}"
+    return f"127.0.0.1:{free_port()}"
 
 
 @pytest.fixture

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 from tests.integration.sharing.workers import OPEN, until
+from tests.ports import free_addresses
 
 import tenure
 from tenure.coordinator.sharing import channels, messages, socket_backend
-from tenure.coordinator.store import free_addresses
 from tenure.engine import State
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
 

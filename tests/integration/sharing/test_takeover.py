@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 from tests.integration.sharing.workers import OPEN, keepers, until
+from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.store import free_addresses
 from tenure.errors import Timeout
 
 pytestmark = pytest.mark.timeout(120)

@@ -1,0 +1,47 @@
+"""Ports for the servers of tests.
+
+A port that is free now may be taken before its server starts, or while that server is down. So these ports lie below
+those of outgoing connections and those that tenure chooses itself, and all test processes draw them from one counter.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import socket
+import tempfile
+from pathlib import Path
+
+PORTS = range(10_000, 20_000)
+COUNTER = Path(tempfile.gettempdir()) / f"tenure-test-ports-{os.getuid()}"
+
+
+def next_port() -> int:
+    descriptor = os.open(COUNTER, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        drawn = int.from_bytes(os.pread(descriptor, 8, 0))
+        os.pwrite(descriptor, (drawn + 1).to_bytes(8), 0)
+        fcntl.flock(descriptor, fcntl.LOCK_UN)  # closing is not enough if another thread has forked
+    finally:
+        os.close(descriptor)
+    return PORTS[drawn % len(PORTS)]
+
+
+def free_port() -> int:
+    for _ in PORTS:
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port := next_port()))
+            except OSError:
+                continue
+            return port
+    raise OSError(f"no port of {PORTS} is free")
+
+
+def free_ports(count: int) -> list[int]:
+    return [free_port() for _ in range(count)]
+
+
+def free_addresses(ids):
+    return {id: f"127.0.0.1:{free_port()}" for id in ids}
