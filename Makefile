@@ -96,7 +96,7 @@ demo:
 # A minute; what it finds also lands under build/bench.
 .PHONY: bench
 bench: build
-	$(BIN)/python -m tenure.cli bench --json build/bench/findings.json --plot build/bench
+	$(BIN)/python -m tenure.cli bench --goals --json build/bench/findings.json --plot build/bench
 
 lint: build
 	$(BIN)/ruff check

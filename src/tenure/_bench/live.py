@@ -6,6 +6,7 @@ import logging
 import os
 import time
 from array import array
+from functools import partial
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
@@ -87,17 +88,19 @@ class LiveMember:
         """The applied index, and the hash of the state at it once the cluster is quiet."""
         return self.engine.status().applied_index, self.machine.state_hash
 
-    def lease_rounds(self, rounds: int, count: int) -> tuple[float, float, float]:
-        """Median nanoseconds of `try_lease_read`, of `lease_read` and of `time.monotonic_ns`, in turn."""
+    def lease_rounds(self, rounds: int, count: int) -> list[float]:
+        """Median nanoseconds of `try_lease_read`, `lease_read`, `kv.get` and `time.monotonic_ns`, in turn."""
         coordinator = self.coordinator
-        calls: list[Callable[[], object]] = [coordinator.try_lease_read, coordinator.lease_read, time.monotonic_ns]
-        found: list[list[float]] = [[], [], []]
+        coordinator.kv.set(b"flag", b"on")
+        get = partial(coordinator.kv.get, b"flag")
+        calls: list[Callable[[], object]] = [coordinator.try_lease_read, coordinator.lease_read, get, time.monotonic_ns]
+        found: list[list[float]] = [[] for _ in calls]
         for _ in range(rounds):
             for call, into in zip(calls, found, strict=True):
                 into.append(call_ns(call, count))
         if self.engine.try_lease_read() is None:
             raise RuntimeError("the lease lapsed while it was measured")
-        return median(found[0]), median(found[1]), median(found[2])
+        return [median(each) for each in found]
 
     def lease_reads(self, count: int) -> array[int]:
         """Nanoseconds of each of `count` lease reads from Python."""

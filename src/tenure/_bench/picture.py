@@ -12,6 +12,7 @@ import math
 import platform
 from typing import TYPE_CHECKING, Any
 
+from tenure._bench.results import explanations, number
 from tenure._bench.timing import percentile
 
 if TYPE_CHECKING:
@@ -27,6 +28,12 @@ BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
 STEPS_A_DECADE = 40
+DENSITIES = (
+    "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
+    "A lease read uses memory alone, ReadIndex asks a majority, and a durable write waits for its disks.\n"
+    "Grey: the same messages and disk syncs without tenure."
+)
+TAILS = "The slow calls: at 99 %, a line shows the time within which 99 of 100 calls returned."
 
 
 class MissingMatplotlib(RuntimeError):
@@ -100,7 +107,7 @@ def write_png(shapes: Sequence[Shape], path: Path) -> None:
     figure = Figure(figsize=(11, 8.2), dpi=150, facecolor="white")
     FigureCanvasAgg(figure)
     upper, lower = figure.subplots(2, 1, gridspec_kw={"height_ratios": [1.25, 1], "hspace": 0.3})
-    figure.subplots_adjust(left=0.135, right=0.965, top=0.875, bottom=0.065)
+    figure.subplots_adjust(left=0.135, right=0.965, top=0.85, bottom=0.065)
     figure.text(0.03, 0.955, "How long a call takes", fontsize=17, fontweight="bold", color=INK)
     figure.text(0.03, 0.925, subtitle(), fontsize=10, color=MUTED)
     draw_densities(upper, shapes, low, high)
@@ -159,7 +166,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> N
     axes.set_yticks([])
     axes.grid(axis="x", color=GRID, linewidth=0.8)
     label_decades(axes.xaxis, low, high)
-    axes.set_title("latency of single calls, logarithmic", fontsize=9.5, color=MUTED, loc="left")
+    axes.set_title(DENSITIES, fontsize=9.5, color=MUTED, loc="left")
     tidy(axes)
 
 
@@ -190,14 +197,14 @@ def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     axes.set_xticklabels(["", *(f"{100 * tick:g} %" for tick in shown[1:])])
     axes.grid(color=GRID, linewidth=0.8)
     label_decades(axes.yaxis, low, high)
-    axes.set_title("share of calls that are at least as fast", fontsize=9.5, color=MUTED, loc="left")
+    axes.set_title(TAILS, fontsize=9.5, color=MUTED, loc="left")
     tidy(axes)
 
 
 # --------------------------------------------------------------------------------------------------------------- HTML
 
 
-def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path) -> None:
+def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path, *, goals: bool = False) -> None:
     """Write the page: the same two drawings, with a reading under the pointer, and the table of findings."""
     low, high = decades(shapes)
     data = {
@@ -223,20 +230,16 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path)
         ],
     }
     text = PAGE.replace("@SUBTITLE@", html.escape(subtitle()))
-    text = text.replace("@ROWS@", "\n".join(map(table_row, findings)))
+    text = text.replace("@ROWS@", "\n".join(table_row(finding, goals) for finding in findings))
+    text = text.replace("@GOALS@", "<th>goal</th><th></th>" if goals else "")
+    terms = (f"<b>{term}</b>: {html.escape(meaning)}" for term, meaning in explanations(findings).items())
+    text = text.replace("@TERMS@", "<br>".join(terms)).replace("@DENSITIES@", DENSITIES).replace("@TAILS@", TAILS)
     # the only thing in JSON that could end a script element early
     text = text.replace("@DATA@", json.dumps(data).replace("</", "<\\/"))
     path.write_text(text, encoding="utf-8")
 
 
-def number(value: float | None) -> str:
-    """For people: four digits that count."""
-    if value is None:
-        return ""
-    return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
-
-
-def table_row(finding: Finding) -> str:
+def table_row(finding: Finding, goals: bool) -> str:
     verdict = {None: "", True: '<span class="yes">met</span>', False: '<span class="no">missed</span>'}[finding.met]
     against = number(finding.reference) + (
         f" <small>{finding.reference_name}</small>" if finding.reference_name else ""
@@ -247,8 +250,7 @@ def table_row(finding: Finding) -> str:
         html.escape(finding.unit),
         against,
         "" if finding.ratio is None else f"{finding.ratio:.2f}",
-        html.escape(str(finding.goal or "")),
-        verdict,
+        *((html.escape(str(finding.goal or "")), verdict) if goals else ()),
     )
     return "<tr>" + "".join(f"<td>{cell}</td>" for cell in cells) + "</tr>"
 
@@ -279,15 +281,16 @@ td:nth-child(2),td:nth-child(5){text-align:right;font-weight:600}small{color:var
 .yes{color:#0f9d6b;font-weight:600}.no{color:#e0533d;font-weight:600}
 </style></head><body>
 <h1>How long a call takes</h1><p>@SUBTITLE@</p>
-<h2>latency of single calls, logarithmic; dashed: the skeleton, the same hops and syncs with nothing on them</h2>
+<h2>@DENSITIES@</h2>
 <svg id="shape" viewBox="0 0 1040 440" role="img" aria-label="densities of latencies"></svg>
-<h2>share of calls that are at least as fast</h2>
+<h2>@TAILS@</h2>
 <svg id="tail" viewBox="0 0 1040 400" role="img" aria-label="percentiles of latencies"></svg>
 <h2>findings</h2>
 <div class="wide"><table><thead><tr><th>name</th><th>value</th><th>unit</th><th>reference</th><th>ratio</th>
-<th>goal</th><th></th></tr></thead><tbody>
+@GOALS@</tr></thead><tbody>
 @ROWS@
 </tbody></table></div>
+<h2>terms</h2><p>@TERMS@</p>
 <div id="tip"></div>
 <script type="application/json" id="data">@DATA@</script>
 <script>

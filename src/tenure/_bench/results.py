@@ -11,9 +11,21 @@ if TYPE_CHECKING:
 
     from tenure._bench.timing import Summary
 
-__all__ = ["Finding", "Goal", "Shape", "found_in_turns", "ratio_at_most"]
+__all__ = ["Finding", "Goal", "Shape", "explanations", "found_in_turns", "number", "ratio_at_most"]
 
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
+TERMS = {
+    "fence": "the check of the leader's lease that makes a read from memory safe",
+    "lease_read": "that check on a running leader; it sends no message",
+    "kv.get": "that check and the lookup of a key: what a read usually costs on the leader",
+    "ReadIndex": "a read without a lease, which asks a majority of the members",
+    "durable": "synced to the disks of a majority before the call returns",
+    "skeleton": "the same messages and disk syncs without Raft or a store: what this machine needs anyway",
+    "p50": "the median; half of the calls were faster",
+    "p99": "99 of 100 calls were faster",
+    "stand-alone server": "one Redis server that neither replicates nor writes to disk",
+    "apply loop": "how fast one core turns log entries into keys",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,3 +140,17 @@ class Shape:
     name: str
     nanoseconds: list[int]
     bare: list[int] = field(default_factory=list)
+
+
+def explanations(findings: Sequence[Finding]) -> dict[str, str]:
+    """The meaning of each term that a table of these findings uses."""
+    text = " ".join(f"{finding.name} {finding.reference_name}" for finding in findings)
+    used = {term: meaning for term, meaning in TERMS.items() if term in text}
+    return {"ratio": "the value divided by its reference, which was measured in turn with it", **used}
+
+
+def number(value: float | None) -> str:
+    """A number with four significant digits, or in full from 1,000 on."""
+    if value is None:
+        return ""
+    return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"

@@ -49,8 +49,8 @@ class Effort:
     fence_rounds: int
     idle_s: float
     saturated_s: float
-    secrecy_rounds: int
-    secrecy_s: float
+    encryption_rounds: int
+    encryption_s: float
     apply_entries: int
     redis: redis.Load
     rounds_limit_s: float  # no further round is begun after that
@@ -64,8 +64,8 @@ FULL = Effort(
     fence_rounds=201,
     idle_s=5.0,
     saturated_s=2.0,
-    secrecy_rounds=9,
-    secrecy_s=0.3,
+    encryption_rounds=9,
+    encryption_s=0.3,
     apply_entries=500_000,
     redis=redis.Load(requests=12_000, pipelined_requests=60_000, rounds=9, limit_s=14.0),
     rounds_limit_s=11.0,
@@ -78,8 +78,8 @@ SHORT = Effort(
     fence_rounds=11,
     idle_s=0.5,
     saturated_s=0.3,
-    secrecy_rounds=1,
-    secrecy_s=0.1,
+    encryption_rounds=1,
+    encryption_s=0.1,
     apply_entries=20_000,
     redis=redis.Load(requests=1_000, pipelined_requests=3_200, rounds=1, limit_s=0.0),
     rounds_limit_s=6.0,
@@ -144,7 +144,7 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     """A lease read on the leader of a live cluster, from Python."""
-    fence, whole, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
+    fence, whole, get, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
     each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
     for name, value, samples, note in (
         ("lease_read(), live leader", whole, summarize(each), "samples are single calls, a clock reading in each"),
@@ -163,6 +163,9 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
                 note=note,
             )
         )
+    report.findings.append(
+        Finding("kv.get(), live leader", get, "ns", monotonic, "time.monotonic_ns()", ratio_at_most(4.0))
+    )
     report.shapes.append(Shape("lease read", list(each)))
 
 
@@ -305,7 +308,7 @@ def measure_apply(effort: Effort) -> Iterator[Finding]:
         "apply loop, native machine",
         median(rates),
         "million/s",
-        goal=Goal("value", ">=", 0.8),
+        goal=Goal("value", ">=", 1.3),
         floor=Goal("value", ">=", 0.8),
         note=f"{effort.apply_entries} distinct random keys, decoded from log bytes; by processor time "
         f"{median(undisturbed):.2f}, best {max(undisturbed):.2f}",
@@ -314,7 +317,7 @@ def measure_apply(effort: Effort) -> Iterator[Finding]:
         "memory overhead a key",
         median(weights),
         "bytes",
-        goal=Goal("value", "<=", 100.0),
+        goal=Goal("value", "<=", 60.0),
         note=f"resident growth less {Applier.KEY_BYTES} bytes of key and {PAYLOAD_BYTES} of value",
     )
 
@@ -377,10 +380,10 @@ def run(
                     live,
                     Path(place) / "secure",
                     payload_bytes=PAYLOAD_BYTES,
-                    rounds=effort.secrecy_rounds,
+                    rounds=effort.encryption_rounds,
                     reads=effort.reads,
                     callers=CALLERS,
-                    seconds=effort.secrecy_s,
+                    seconds=effort.encryption_s,
                 )
             )
             tell("Redis", 0.8)

@@ -53,7 +53,8 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
     metavar="MICROSECONDS",
     help="Measure members that poll for so long before they sleep: the setting `busy_poll_s`.",
 )
-@click.option("--strict", is_flag=True, help="End with exit code 1 if a result misses its floor.")
+@click.option("--goals", is_flag=True, help="Also show the developers' goals, which are set for an idle machine.")
+@click.option("--strict", is_flag=True, help="Show the goals, and end with exit code 1 if a result misses its floor.")
 @click.option("--redis-types", is_flag=True, help="Instead, measure Redis's data types and compare with redis-server.")
 @click.option("--groups", is_flag=True, help="Instead, measure 1, 16 and 256 groups on the same hosts.")
 @click.option(
@@ -67,6 +68,7 @@ def bench(
     directory: Path | None,
     short: bool,
     busy_poll: int | None,
+    goals: bool,
     strict: bool,
     redis_types: bool,
     groups: bool,
@@ -101,13 +103,13 @@ def bench(
         leave("tenure: interrupted", EXIT_INTERRUPTED)
     except (RemoteFailure, RuntimeError, OSError) as error:
         leave(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
-    show(console, report)
+    show(console, report, goals=goals or strict)
     if json_file is not None:
         json_file.parent.mkdir(parents=True, exist_ok=True)
         json_file.write_text(json.dumps([finding.as_dict() for finding in report.findings], indent=2) + "\n")
         console.print(f"[dim]findings:[/] {json_file}")
     if plot_directory is not None:
-        draw(console, report, plot_directory)
+        draw(console, report, plot_directory, goals=goals or strict)
     if strict and any(finding.floor_met is False for finding in report.findings):
         sys.exit(EXIT_FAILED)
 
@@ -133,13 +135,15 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], R
         return suite(lambda what, done: progress.update(task, description=what, completed=done))
 
 
-def show(console: Console, report: Report) -> None:
-    """The table."""
+def show(console: Console, report: Report, *, goals: bool) -> None:
+    """Print the table, and what its terms mean."""
     from rich.table import Table
+
+    from tenure._bench.results import explanations, number
 
     table = Table(box=None, header_style="dim", padding=(0, 1), pad_edge=False)
     table.add_column("name", no_wrap=True)
-    for heading in ("value", "unit", "reference", "ratio", "goal", ""):
+    for heading in ("value", "unit", "reference", "ratio", *(("goal", "") if goals else ())):
         table.add_column(
             heading, justify="right" if heading in {"value", "ratio", "reference"} else "left", no_wrap=True
         )
@@ -150,13 +154,14 @@ def show(console: Console, report: Report) -> None:
             finding.unit,
             "" if finding.reference is None else f"{number(finding.reference)} [dim]{finding.reference_name}[/]",
             "" if finding.ratio is None else f"{finding.ratio:.2f}",
-            str(finding.goal or ""),
-            verdict(finding),
+            *((str(finding.goal or ""), verdict(finding)) if goals else ()),
         )
-    console.print(table)
+    console.print(table, "")
+    for term, meaning in explanations(report.findings).items():
+        console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
     for skipped in report.skipped:
         console.print(f"[dim]left out:[/] {skipped}")
-    console.print(f"[dim]{report.seconds:.0f} s; latencies are medians of rounds in turn with their reference[/]")
+    console.print(f"[dim]Measured in {report.seconds:.0f} s. Other work on this machine makes the values worse.[/]")
 
 
 def verdict(finding: Finding) -> str:
@@ -170,18 +175,13 @@ def verdict(finding: Finding) -> str:
     return "[red]missed[/]"
 
 
-def number(value: float) -> str:
-    """For people: four digits that count."""
-    return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
-
-
-def draw(console: Console, report: Report, into: Path) -> None:
+def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
     """The pictures."""
     from tenure._bench.picture import write_html, write_png
 
     into.mkdir(parents=True, exist_ok=True)
     write_png(report.shapes, into / "latency.png")
-    write_html(report.shapes, report.findings, into / "latency.html")
+    write_html(report.shapes, report.findings, into / "latency.html", goals=goals)
     console.print(f"[dim]pictures:[/] {into / 'latency.png'}, {into / 'latency.html'}")
 
 

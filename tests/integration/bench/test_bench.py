@@ -106,7 +106,7 @@ def test_what_is_measured(findings):
         "fence from Python", "fence in compiled code", "lease_read(), live leader", "ReadIndex p50", "ReadIndex p99",
         "durable write p50", "durable write p99", "writes per fdatasync, 64 callers", "durable writes, 64 callers",
         "apply loop, native machine", "memory overhead a key", "idle, three members",
-        "transaction over one key", "a change until its watcher has it", "listing, each key",
+        "transaction over one key", "a change until its watcher has it", "listing, each key", "kv.get(), live leader",
     ):  # fmt: skip
         assert part in names
 
@@ -126,6 +126,20 @@ def test_writes_of_many_callers_share_a_sync(findings):
 def test_the_table_shows_every_finding(short_run, findings):
     for finding in findings:
         assert finding["name"] in short_run[1].stdout
+
+
+def test_terms_are_explained_and_goals_are_shown_only_on_request(short_run):
+    from rich.console import Console
+
+    from tenure._bench.results import Finding, Goal
+    from tenure._bench.suite import Report
+    from tenure.cli.bench import show
+
+    assert "ReadIndex: a read without a lease" in short_run[1].stdout
+    assert not re.search(r"\b(goal|met|missed)\b", short_run[1].stdout)
+    console = Console(record=True)
+    show(console, Report([Finding("slow", 2.0, "us", goal=Goal("value", "<=", 1.0))]), goals=True)
+    assert re.search(r"slow +2 +us +value <= 1 +missed", console.export_text())
 
 
 def test_the_pictures_are_there_and_the_page_needs_nothing_else(short_run):
