@@ -26,12 +26,12 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_or
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport (
-    EAGAIN, EINTR, EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, ETIMEDOUT, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
-    errno, futex_wait, futex_wake_all, pthread_join, thread_start,
+    EAGAIN, EINTR, EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLET, EPOLLIN, ETIMEDOUT, close, epoll_create1, epoll_ctl, epoll_event,
+    epoll_wait, errno, futex_wait, futex_wake_all, pthread_join, thread_start,
 )
 from tenure._core.queue cimport PUSHED, queue_free, queue_open, queue_pop_batch, queue_push, queue_size
 from tenure._core.wakeup cimport (
-    loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open,
+    loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_notify, loop_wakeup_open,
     wakeup_notify, wakeup_wait,
 )
 
@@ -245,9 +245,7 @@ cdef void* loop_body(void* argument) noexcept nogil:
         if began >= next_tick_ns:
             next_tick_ns = began + TICK_NS
         for i in range(count):
-            if events[i].data.u64 == WAKEUP_TOKEN:
-                loop_wakeup_drain(&s.threads.wakeup)
-            else:
+            if events[i].data.u64 != WAKEUP_TOKEN:
                 on_readable(s, &s.peers[events[i].data.u64 - 1])
         take_submissions(s)
         take_written(s)
@@ -340,9 +338,10 @@ cdef class SkeletonHost:
             raise MemoryError("no memory for the skeleton's queues")
         memset(s.record, 0x5A, write_bytes)
         s.log_fd, s.log_size, s.read_bytes, s.write_bytes = log_fd, log_bytes, read_bytes, write_bytes
-        event.events = EPOLLIN
+        event.events = EPOLLIN | EPOLLET
         event.data.u64 = WAKEUP_TOKEN
         epoll_ctl(s.epoll_fd, EPOLL_CTL_ADD, s.threads.wakeup.descriptor, &event)
+        event.events = EPOLLIN
         for i in range(len(peers)):
             s.peers[i].outgoing, s.peers[i].incoming = peers[i]
             s.peers[i].input = <char*>calloc(1, BUFFER_BYTES)

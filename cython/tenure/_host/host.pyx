@@ -5,7 +5,7 @@ from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_release
 
 from tenure._core.posix cimport (
-    EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, STACK_BYTES, close, epoll_create1, epoll_ctl, epoll_event, pthread_join,
+    EPOLLET, EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, STACK_BYTES, close, epoll_create1, epoll_ctl, epoll_event, pthread_join,
     thread_start,
 )
 from tenure._core.queue cimport queue_close, queue_drained, queue_free, queue_open, queue_pop_batch
@@ -43,7 +43,7 @@ cdef Host* host_new(const HostConfig* config) noexcept nogil:
     if host.shared == NULL or host.epoll_fd < 0:
         host_free(host)
         return NULL
-    event.events = EPOLLIN
+    event.events = EPOLLIN | EPOLLET    # each write is an event, so the loop never has to read the descriptor
     event.data.u64 = WAKEUP_TOKEN
     if (
         loop_wakeup_open(&host.shared.wakeup) != 0

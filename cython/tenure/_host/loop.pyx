@@ -22,7 +22,7 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._core.queue cimport queue_drained, queue_size
-from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain
+from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
 from tenure._host.divergence cimport divergence_tick
 from tenure._host.evaluator cimport (
     evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
@@ -315,8 +315,8 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
         count_ticks(host, pace, began)
     for i in range(<size_t>max(count, 0)):
         if events[i].data.u64 == WAKEUP_TOKEN:
-            loop_wakeup_drain(&host.shared.wakeup)
-        elif 0 <= <int>(events[i].data.u64 >> 56) - FIRST_FRONT_TAG < <int>host.fronts_count:
+            continue
+        if 0 <= <int>(events[i].data.u64 >> 56) - FIRST_FRONT_TAG < <int>host.fronts_count:
             front = &host.fronts[(events[i].data.u64 >> 56) - FIRST_FRONT_TAG]
             front.on_event(front.self, events[i].data.u64, events[i].events)
         else:

@@ -9,8 +9,7 @@ from libc.stdlib cimport free, malloc
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
-from tenure._core.blob cimport Blob, blob_release
-from tenure._redis.request cimport request_new
+from tenure._redis.request cimport request_size, request_write
 from tenure._store.node cimport Key
 
 import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
@@ -30,8 +29,7 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
     cdef uint32_t count = <uint32_t>len(words), i
     cdef Key few[FEW]
     cdef Key* keys = few
-    cdef Blob* request = NULL
-    cdef bytes word
+    cdef bytes word, request
     if count > FEW:
         keys = <Key*>malloc(count * sizeof(Key))
     if keys == NULL:
@@ -43,12 +41,10 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
             keys[i].size = <uint32_t>len(word)
             if <size_t>keys[i].size != <size_t>len(word):
                 raise OverflowError("an argument is longer than 32 bits can say")
-        request = request_new(protocol, database, keys, count)
-        if request == NULL:
-            raise MemoryError("no memory for a request, or it is longer than 32 bits can say")
-        return PyBytes_FromStringAndSize(request.bytes(), request.size)
+        request = PyBytes_FromStringAndSize(NULL, request_size(database, keys, count))
+        request_write(request, protocol, database, keys, count)
+        return request
     finally:
-        blob_release(request)
         if keys != few:
             free(keys)
 

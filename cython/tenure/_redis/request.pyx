@@ -16,7 +16,7 @@ from tenure._redis.scripting.script_runs cimport busy_with
 from tenure._redis.users.users cimport (
     ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_of, tell_refusal, user_may, user_read, user_release, users_in,
 )
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
+from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key, Root
 from tenure._store.store cimport Store, store_key, store_undo, store_atomic_write
@@ -35,27 +35,19 @@ cdef const char* ABORTED
 ABORTED = b"EXECABORT Transaction discarded because of: "
 
 
-cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
-    cdef uint64_t bytes = 1
-    while number >= 0x80:
-        number >>= 7
-        bytes += 1
-    return bytes
-
-
-cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
     cdef uint64_t size = 2 + number_bytes(database) + number_bytes(count)
-    cdef Vec[char] out
-    cdef Blob* request = NULL
     cdef uint32_t i
     for i in range(count):
         size += number_bytes(arguments[i].size) + arguments[i].size
-    if size <= <uint64_t>UINT32_MAX - sizeof(Blob):
-        request = blob_new(NULL, <uint32_t>size)
-    if request == NULL:
-        return NULL
+    return size
+
+
+cdef void request_write(char* into, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef Vec[char] out
+    cdef uint32_t i
     memset(&out, 0, sizeof(out))
-    out.data = request.bytes()                  # all of it fits: nothing grows
+    out.data = into                             # all of it fits: nothing grows
     out.data[0] = LANGUAGE_REDIS
     out.data[1] = <char>protocol
     out.size = 2
@@ -63,6 +55,13 @@ cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments
     put_number(&out, count)
     for i in range(count):
         put_bytes(&out, arguments[i])
+
+
+cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef uint64_t size = request_size(database, arguments, count)
+    cdef Blob* request = blob_new(NULL, <uint32_t>size) if size <= <uint64_t>UINT32_MAX - sizeof(Blob) else NULL
+    if request != NULL:
+        request_write(request.bytes(), protocol, database, arguments, count)
     return request
 
 

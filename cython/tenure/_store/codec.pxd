@@ -20,6 +20,14 @@ cdef struct Reader:
     bint bad                    # something was not whole
 
 
+cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
+    cdef uint64_t bytes = 1
+    while number >= 0x80:
+        number >>= 7
+        bytes += 1
+    return bytes
+
+
 cdef inline void put_number(Vec[char]* out, uint64_t number) noexcept nogil:
     while number >= 0x80:
         out.data[out.size] = <char>(number | 0x80)

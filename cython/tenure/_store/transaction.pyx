@@ -1,11 +1,12 @@
 """Evaluates transactions, and writes their requests for Python; see `transaction.pxd`."""
 
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE
 from tenure._core.vec cimport Vec
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
+from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
 from tenure._store.elements cimport value_bytes
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language, drop_ended
@@ -192,20 +193,27 @@ CHANGED = ANSWER_CHANGED
 FULL = ANSWER_FULL
 
 
-cdef int write_number(Vec[char]* out, uint64_t number) except -1:
-    if not out.reserve(out.size + NUMBER_BYTES):
-        raise MemoryError("no memory for a request")
-    put_number(out, number)
-    return 0
-
-
-cdef int write_bytes(Vec[char]* out, bytes data) except -1:
+cdef bytes packed(list fields):
+    """Numbers and byte strings, one after another. They are measured first, so each is copied only once."""
+    cdef Vec[char] out
     cdef Key key
-    key_of(data, &key)
-    if not out.reserve(out.size + NUMBER_BYTES + key.size):
-        raise MemoryError("no memory for a request")
-    put_bytes(out, key)
-    return 0
+    cdef uint64_t size = 0
+    for field in fields:
+        if type(field) is bytes:
+            key_of(field, &key)
+            size += number_bytes(key.size) + <uint64_t>key.size
+        else:
+            size += number_bytes(field)
+    cdef bytes request = PyBytes_FromStringAndSize(NULL, size)
+    memset(&out, 0, sizeof(out))
+    out.data = request
+    for field in fields:
+        if type(field) is bytes:
+            key_of(field, &key)
+            put_bytes(&out, key)
+        else:
+            put_number(&out, field)
+    return request
 
 
 def encode(uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
@@ -217,34 +225,22 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
         ranges: (first, end or None, how many keys there were between them).
         writes: (value, life in milliseconds or 0) by key, None where it goes.
     """
-    cdef Vec[char] out
-    memset(&out, 0, sizeof(out))
-    try:
-        write_number(&out, LANGUAGE_TRANSACTION)
-        write_number(&out, database)
-        write_number(&out, version)
-        write_number(&out, <uint64_t>len(keys))
-        for key, was_there in keys.items():
-            write_bytes(&out, key)
-            write_number(&out, 1 if was_there else 0)
-        write_number(&out, <uint64_t>len(ranges))
-        for first, end, count in ranges:
-            write_bytes(&out, first)
-            write_number(&out, end is not None)
-            if end is not None:
-                write_bytes(&out, end)
-            write_number(&out, count)
-        write_number(&out, <uint64_t>len(writes))
-        for key, written in writes.items():
-            write_bytes(&out, key)
-            write_number(&out, written is not None)
-            if written is not None:
-                value, ttl_ms = written
-                write_bytes(&out, value)
-                write_number(&out, ttl_ms)
-        return out.data[:out.size]
-    finally:
-        out.release()
+    cdef list fields = [<int>LANGUAGE_TRANSACTION, database, version, len(keys)]
+    cdef bytes key, first, end, value
+    cdef uint64_t count, ttl_ms
+    for key, was_there in keys.items():
+        fields += (key, 1 if was_there else 0)
+    fields.append(len(ranges))
+    for first, end, count in ranges:
+        fields += (first, 0, count) if end is None else (first, 1, end, count)
+    fields.append(len(writes))
+    for key, written in writes.items():
+        if written is None:
+            fields += (key, 0)
+        else:
+            value, ttl_ms = written
+            fields += (key, 1, value, ttl_ms)
+    return packed(fields)
 
 
 def decode(bytes answer not None) -> tuple[int, int]:
