@@ -142,11 +142,12 @@ fuzz: $(READY)
 	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) $(addprefix --target ,$(TARGET)) \
 		$(addprefix --input ,$(FUZZ_INPUT)) $(FUZZ_ARGS)
 
-# A source distribution, and a wheel built from it.
+# A source distribution, and two wheels built from it: one with the compiled core, one for clients on any system.
 dist:
 	test -x build/dist/bin/python || $(PYTHON) -m venv build/dist
 	build/dist/bin/python -m pip install --quiet build
 	build/dist/bin/python -m build --outdir dist
+	TENURE_CLIENT_ONLY=1 build/dist/bin/python -m build --outdir dist
 
 clean:
 	rm -rf build dist .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis

@@ -16,6 +16,7 @@ Environment:
     TENURE_SANITIZE=fuzz             the same with coverage, for clang (CC, CXX): `python -m tests.fuzz` sees to it
     CYTHON_CACHE_DIR=DIR             keep what Cython translated there, for other builds (ccache does it for g++)
     TENURE_QUICK=1                   compile without optimization: for tests that ask whether it compiles and works
+    TENURE_CLIENT_ONLY=1             compile nothing, as on other systems than Linux: a wheel for `tenure.connect`
     TENURE_ABI3=1                    build for the stable ABI of CPython 3.12 and later (3.12+, not free-threaded)
     TENURE_WITHOUT_EXPIRY_CHECK=1    UNSAFE: leases never expire. For the test in tests/faults/ that must fail
                                      without the check; only `build_ext` into build/unguarded accepts it
@@ -54,9 +55,10 @@ PRECOMPILED = SOURCES / "precompiled.hpp"
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
 RAFT_DRIVERS = SOURCES / "tenure" / "_dev" / "raft"
+CLIENT_ONLY = os.environ.get("TENURE_CLIENT_ONLY") == "1" or sys.platform != "linux"
 UNSUPPORTED = (
-    "tenure runs on Linux alone. On macOS and Windows run it in a container (`docker run --rm -it python:3.13 bash`, "
-    "then `pip install tenure` there), on Windows also under WSL 2."
+    "The compiled core runs on Linux alone. On macOS and Windows, `pip install .` installs the client; run members in "
+    "a container (`docker run --rm -it python:3.13 bash`) or under WSL 2."
 )
 
 COMPILE = [
@@ -140,9 +142,9 @@ def stubs_for_tests(modules: list[Extension]) -> dict[str, list[str]]:
 
 def replace_file(path: Path, text: str) -> None:
     """Write `path` if it says something else, at one stroke: processes that start from this checkout read it."""
-    if not path.exists() or path.read_text() != text:
+    if not path.exists() or path.read_text("utf-8") != text:
         fresh = path.with_suffix(f".{os.getpid()}")
-        fresh.write_text(text)
+        fresh.write_text(text, "utf-8")
         fresh.replace(path)
 
 
@@ -151,13 +153,13 @@ def copy_source(source: Path, target: Path, names: dict[str, str]) -> None:
 
     The copy gets the time stamp, so that an incremental build stays incremental and a later edit is seen.
     """
-    text = source.read_text()
+    text = source.read_text("utf-8")
     for name, other in names.items():
         text = re.sub(rf"\b{re.escape(name)}\b", other, text)
     modified_ns = source.stat().st_mtime_ns
-    if not target.exists() or target.stat().st_mtime_ns != modified_ns or target.read_text() != text:
+    if not target.exists() or target.stat().st_mtime_ns != modified_ns or target.read_text("utf-8") != text:
         target.parent.mkdir(parents=True, exist_ok=True)
-        target.write_text(text)
+        target.write_text(text, "utf-8")
         os.utime(target, ns=(modified_ns, modified_ns))
 
 
@@ -219,7 +221,7 @@ def extensions() -> list[Extension]:
 @functools.cache
 def named_in(source: Path) -> set[Path]:
     """The declarations and headers of ours that a source names."""
-    text = source.read_text()
+    text = source.read_text("utf-8")
     names = [f"{(first or second).replace('.', '/')}.pxd" for first, second in CIMPORT.findall(text)]
     candidates = [root / name for name in (*names, *INCLUDE.findall(text)) for root in (SOURCES, PROOF_SOURCES)]
     return set(filter(Path.exists, candidates))
@@ -250,7 +252,7 @@ def translate(name: str, source: Path, inputs: list[Path]) -> Path:
     target = GENERATED / "cpp" / source.with_suffix(".cpp")
     target.parent.mkdir(parents=True, exist_ok=True)
     if cached.exists():
-        replace_file(target, cached.read_text())
+        replace_file(target, cached.read_text("utf-8"))
         return target
 
     from Cython.Compiler import Main
@@ -266,7 +268,7 @@ def translate(name: str, source: Path, inputs: list[Path]) -> Path:
     if Main.compile_single(str(source), options, name).num_errors:
         raise CompileError(f"Cython cannot translate {source}")
     TRANSLATED.mkdir(parents=True, exist_ok=True)
-    replace_file(cached, target.read_text())
+    replace_file(cached, target.read_text("utf-8"))
     return target
 
 
@@ -342,7 +344,7 @@ class BuildExt(build_ext):
         """A module that was compiled in another way is not up to date, as one without optimization."""
         flags = Path(self.build_temp) / f"{ext.name}.flags"
         wanted = " ".join(ext.extra_compile_args)
-        if flags.exists() and flags.read_text() != wanted:
+        if flags.exists() and flags.read_text("utf-8") != wanted:
             Path(self.get_ext_fullpath(ext.name)).unlink(missing_ok=True)
         flags.parent.mkdir(parents=True, exist_ok=True)
         flags.write_text(wanted)
@@ -372,12 +374,11 @@ class BuildPy(build_py):
 
 
 class BDistWheel(bdist_wheel):
-    """Packs what users run, and says at once where nobody can."""
+    """Packs what users run."""
 
     def run(self) -> None:
-        require_linux()
         whole = self.distribution
-        whole.exclude_package_data = stubs_for_tests(whole.ext_modules)
+        whole.exclude_package_data = stubs_for_tests(extensions())
         whole.ext_modules = [module for module in whole.ext_modules if not is_for_tests(module.name)]
         for module in whole.ext_modules:
             module.extra_link_args.append("-Wl,--strip-all")
@@ -396,6 +397,6 @@ if __name__ == "__main__":  # the workers that translate may import this file, t
     setup(
         distclass=Tenure,
         cmdclass={"bdist_wheel": BDistWheel, "build_ext": BuildExt, "build_py": BuildPy},
-        ext_modules=extensions(),
+        ext_modules=[] if CLIENT_ONLY else extensions(),
         options={"bdist_wheel": {"py_limited_api": "cp{}{}".format(*ABI3_VERSION)}} if ABI3 else {},
     )

@@ -38,6 +38,13 @@ jobs:
           name: sdist
           path: dist/*.tar.gz
           if-no-files-found: error
+      - name: Build the wheel without compiled modules, for clients on any system
+        run: TENURE_CLIENT_ONLY=1 python -m pip wheel --no-deps --wheel-dir wheelhouse dist/*.tar.gz
+      - uses: actions/upload-artifact@v4
+        with:
+          name: wheel-client
+          path: wheelhouse/*.whl
+          if-no-files-found: error
 
   wheels:
     name: ${{ matrix.build }} ${{ matrix.libc }} ${{ matrix.arch }}

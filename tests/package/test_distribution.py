@@ -220,15 +220,14 @@ runpy.run_path("setup.py", run_name="__main__")
 
 
 @pytest.mark.parametrize("platform", ["darwin", "win32"])
-@pytest.mark.parametrize("command", [("bdist_wheel", "--bdist-dir"), ("build_ext", "--build-lib")])
-def test_other_systems_are_told_in_one_sentence_what_is_supported(platform, command, tmp_path):
+def test_other_systems_are_told_in_one_sentence_what_is_supported(platform, tmp_path):
     done = subprocess.run(
-        [sys.executable, "-c", ELSEWHERE, platform, "--quiet", *command, str(tmp_path)],
+        [sys.executable, "-c", ELSEWHERE, platform, "--quiet", "build_ext", "--build-lib", str(tmp_path)],
         cwd=ROOT, check=False, capture_output=True, text=True, timeout=60,
     )  # fmt: skip
     assert done.returncode == 1
     (told,) = done.stderr.splitlines()
-    assert told.startswith("tenure runs on Linux alone. On macOS and Windows run it in a container")
+    assert told.startswith("The compiled core runs on Linux alone. On macOS and Windows")
 
 
 def test_a_build_never_leaves_the_package_without_its_version(tmp_path):

@@ -1,0 +1,70 @@
+"""The wheel without compiled modules, in an environment of its own."""
+
+import os
+import shutil
+import subprocess
+import sys
+import venv
+import zipfile
+
+import pytest
+
+import tenure
+from compiled_sources import ROOT
+
+pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
+
+PROGRAM = """
+import sys
+import tenure
+
+with tenure.connect(sys.argv[1]) as store:
+    store["greeting"] = b"hello"
+    mistyped: str = store["greeting"]
+    print(mistyped)
+tenure.open("data")
+"""
+
+
+def run(*command, cwd, **variables):
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | variables
+    return subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """A folder with the wheel, an environment that has it, and a program."""
+    source, folder = tmp_path_factory.mktemp("source"), tmp_path_factory.mktemp("client")
+    for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    for name in ("cython", "src"):
+        shutil.copytree(ROOT / name, source / name, ignore=shutil.ignore_patterns("*.so", "__pycache__"))
+    built = run(
+        sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", folder,
+        cwd=source, TENURE_CLIENT_ONLY="1", SETUPTOOLS_SCM_PRETEND_VERSION="1.0",
+    )  # fmt: skip
+    assert built.returncode == 0, built.stdout + built.stderr
+    venv.create(folder / "venv", symlinks=True)
+    pip = (sys.executable, "-m", "pip", "--python", "venv", "install", "--no-index", "--no-compile")
+    done = run(*pip, "tenure-1.0-py3-none-any.whl", cwd=folder)
+    assert done.returncode == 0, done.stderr
+    (folder / "program.py").write_text(PROGRAM)
+    return folder
+
+
+def test_it_connects_and_says_how_to_get_a_member(installed, tmp_path):
+    with zipfile.ZipFile(installed / "tenure-1.0-py3-none-any.whl") as wheel:
+        assert not [name for name in wheel.namelist() if name.endswith(".so")]
+    with tenure.open(tmp_path, redis="127.0.0.1:0") as member:
+        done = run("venv/bin/python", "program.py", member.engine.redis_address, cwd=installed)
+        assert done.stdout == "b'hello'\n", done.stderr
+        assert member["greeting"] == b"hello"
+    assert "cannot run a member. Members run on Linux" in done.stderr
+
+
+@pytest.mark.long
+def test_a_type_checker_finds_its_types(installed):
+    pytest.importorskip("mypy")
+    done = run(sys.executable, "-m", "mypy", "--python-executable", "venv/bin/python", "program.py", cwd=installed)
+    assert 'expression has type "bytes", variable has type "str"' in done.stdout
+    assert "Found 1 error" in done.stdout
