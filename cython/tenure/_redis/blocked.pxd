@@ -7,6 +7,7 @@ them has changed. Only a unit that is a command by itself waits: in a transactio
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.call cimport Call, Command
+from tenure._store.elements cimport Type
 from tenure._store.node cimport Key
 
 # Whether this request asks to wait if it must.
@@ -19,3 +20,6 @@ cdef bint wait_for(
     Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint even_gone, Key note) noexcept nogil
 # What the command noted when it began to wait; no bytes: it comes for the first time.
 cdef Key noted(const Call* c) noexcept nogil
+# Whether the command was blocked and `key` does not hold a `type` now. A blocked command skips such a key and keeps waiting:
+# only a new command is refused for a wrong type.
+cdef bint still_lacks(Call* c, Key key, Type type) noexcept nogil

@@ -2,8 +2,9 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
-from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, say_error
+from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, peek_key, say_error
 from tenure._store.blocked_requests cimport Waiter, blocked_add, blocked_named
+from tenure._store.node cimport Item
 
 
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
@@ -63,3 +64,11 @@ cdef Key noted(const Call* c) noexcept nogil:
     nothing.bytes = NULL
     nothing.size = 0
     return nothing
+
+
+cdef bint still_lacks(Call* c, Key key, Type type) noexcept nogil:
+    cdef const Item* item
+    if before(c) == NULL:
+        return False
+    item = peek_key(c, key)
+    return item == NULL or item.type != type

@@ -75,9 +75,9 @@ cdef struct Call:
     bint lost                   # no memory for the reply
     uint64_t ticket             # of a unit that may wait; 0: it may not
     bint blocked                # it does, and nothing was replied
-    uint32_t found              # keys that were looked up and are there
-    uint32_t absent             # ... and are not
-    bint undone                 # ... it was ended, and the reply says why: what it has changed must be undone
+    uint32_t found              # of a read: keyspace hits. Those of a unit are counted in the store.
+    uint32_t absent             # ... and misses
+    bint undone                 # it was ended, and the reply says why: what it has changed must be undone
     # A unit that takes long may pause, when its caller says that it can go on with it later: `resume_atomic_write`. The caller
     # keeps the call and its reply until then, and evaluates nothing else in this store.
     bint pausable
@@ -90,10 +90,15 @@ cdef struct Call:
 
 # ---- looking
 
-# A live key, or null.
+# A live key, or null. Counts nothing.
+cdef Item* peek_key(Call* c, Key key) noexcept nogil
+# The same. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil
 # The same, of one type. `refused`: it is of another, and the reply says so.
 cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
+# The same two for a key that is read, such as a source: they count in a command that writes, too.
+cdef Item* read_key(Call* c, Key key) noexcept nogil
+cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
 cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; none for null
 cdef const char* type_name(uint32_t type) noexcept nogil           # what Redis calls a kind of values
 # Afterwards each of `keys` lies in `copies`, which the caller releases: what changes the store leaves them alone. False: there

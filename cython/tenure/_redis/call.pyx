@@ -13,6 +13,7 @@ from tenure._store.effects cimport WHOLE_UNIT, end_of, key_find
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
 )
+from tenure._store.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
 from tenure._store.store cimport store_key
 
 cdef extern from "<algorithm>" namespace "std" nogil:
@@ -41,7 +42,7 @@ cdef extern from *:
 
 # ------------------------------------------------------------------------------------------------------------ looking
 
-cdef Item* find_key(Call* c, Key key) noexcept nogil:
+cdef Item* peek_key(Call* c, Key key) noexcept nogil:
     cdef Item* item
     cdef int64_t end_ms
     cdef bint room
@@ -55,19 +56,42 @@ cdef Item* find_key(Call* c, Key key) noexcept nogil:
             if end_ms != 0 and end_ms <= c.now_ms:
                 c.undecided = True
                 item = NULL
-    if item == NULL:
-        c.absent += 1
-    else:
-        c.found += 1
     return item
 
 
-cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil:
-    cdef Item* item = find_key(c, key)
+cdef Item* read_key(Call* c, Key key) noexcept nogil:
+    cdef Item* item = peek_key(c, key)
+    if c.store == NULL and item != NULL:
+        c.found += 1
+    elif c.store == NULL:
+        c.absent += 1
+        if event_flags_in(c.base, c.root) & NOTIFY_MISS:
+            c.undecided = True      # only the leader can publish the event
+    elif item != NULL:
+        c.store.keys_found += 1
+    else:
+        c.store.keys_absent += 1
+        put_event(&c.store.head, NOTIFY_MISS, b"keymiss", c.database, key)     # without room for it, the read still works
+    return item
+
+
+cdef Item* find_key(Call* c, Key key) noexcept nogil:
+    return read_key(c, key) if c.command.flags & FLAG_READ else peek_key(c, key)
+
+
+cdef inline Item* check_type(Call* c, Item* item, Type type, bint* refused) noexcept nogil:
     refused[0] = item != NULL and item.type != type
     if refused[0]:
         say_wrong_type(c)
     return item
+
+
+cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil:
+    return check_type(c, find_key(c, key), type, refused)
+
+
+cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil:
+    return check_type(c, read_key(c, key), type, refused)
 
 
 cdef Key string_of(Call* c, const Item* item) noexcept nogil:

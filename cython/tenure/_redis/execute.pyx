@@ -7,7 +7,7 @@ from libc.string cimport strlen
 
 from tenure._net.resp cimport reply_error
 from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, say_no_room
-from tenure._redis.keyspace_events cimport tell_changes
+from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.store cimport store_undo, store_atomic_write
 from tenure._store.versions cimport Savepoint
@@ -89,7 +89,7 @@ cdef bint execute_read(Call* c, const char* base, const Root* root, int64_t now_
 cdef void end_atomic_write(Call* c, size_t before, const Savepoint* savepoint) noexcept nogil:
     """`savepoint`: null when one change that finds no room leaves nothing behind."""
     if c.store.head.changed.size and not c.undone:
-        tell_changes(c)
+        announce_command(c)
     if savepoint != NULL and (c.full or c.undone):
         store_undo(c.store, savepoint)
     if c.full:
@@ -107,7 +107,7 @@ cdef bint keep_savepoint(Call* c, const Savepoint* savepoint) noexcept nogil:
 cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept nogil:
     cdef size_t before = c.reply.size
     cdef Savepoint savepoint
-    cdef bint many = (c.command.flags & FLAG_MANY) != 0
+    cdef bint many = (c.command.flags & FLAG_MANY) != 0 or store.head.event_flags != 0      # an event needs room, too
     c.store = store
     c.base = store.versions.base
     c.root = &store.versions.head

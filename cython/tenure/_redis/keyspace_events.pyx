@@ -1,52 +1,46 @@
-"""Names of events, which are mostly those of commands; see `keyspace_events.pxd`. And how the setting is changed."""
+"""See `keyspace_events.pxd`. Also the command that changes the setting."""
 
 from libc.stdint cimport uint32_t
-from libc.string cimport memcmp, strcmp, strncmp
+from libc.string cimport strcmp
 
-from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SERVER,
-    GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed, say_error, say_ok,
+    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SERVER, GROUP_SET,
+    GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed, say_error, say_ok,
 )
 from tenure._redis.table cimport declare
-from tenure._store.codec cimport Reader, take_bytes, take_number
-from tenure._store.effects cimport end_of, key_find
 from tenure._store.keyspace_events cimport (
     NOTIFY_GENERIC, NOTIFY_HASH, NOTIFY_LIST, NOTIFY_SET, NOTIFY_SORTED_SET, NOTIFY_STREAM, NOTIFY_STRING, event_flags_read,
-    event_flags_set, put_event,
+    event_flags_set, put_change_events, put_event,
 )
-from tenure._store.node cimport Item, Key
+from tenure._store.node cimport Key
 
 cdef enum:
-    OTHER_NAMES = 34
+    OTHER_NAMES = 33
 
-cdef const char* other_names[2 * OTHER_NAMES]       # of a command, of its event; where they differ
+cdef const char* other_names[2 * OTHER_NAMES]       # pairs of a command and its event, where they differ; "": it has none
 other_names[:] = [
     b"setex", b"set", b"psetex", b"set", b"setnx", b"set", b"getset", b"set", b"mset", b"set", b"msetnx", b"set",
-    b"bitop", b"set", b"incr", b"incrby", b"decr", b"incrby", b"decrby", b"incrby",
-    b"unlink", b"del", b"getdel", b"del", b"pexpire", b"expire", b"expireat", b"expire", b"pexpireat", b"expire",
-    b"getex", b"expire", b"lpushx", b"lpush", b"rpushx", b"rpush", b"blpop", b"lpop", b"brpop", b"rpop",
-    b"rpoplpush", b"lmove", b"brpoplpush", b"lmove", b"blmove", b"lmove", b"hmset", b"hset", b"hsetnx", b"hset",
-    b"smove", b"srem", b"zincrby", b"zincr", b"geoadd", b"zadd", b"bzpopmin", b"zpopmin", b"bzpopmax", b"zpopmax",
-    b"copy", b"copy_to", b"sort", b"sortstore", b"pfmerge", b"pfadd", b"tenure.call", b"set",
+    b"bitop", b"set", b"incr", b"incrby", b"decr", b"incrby", b"decrby", b"incrby", b"bitfield", b"setbit",
+    b"lpushx", b"lpush", b"rpushx", b"rpush", b"blpop", b"lpop", b"brpop", b"rpop", b"hmset", b"hset",
+    b"hsetnx", b"hset", b"geoadd", b"zadd", b"bzpopmin", b"zpopmin", b"bzpopmax", b"zpopmax", b"sort", b"sortstore",
+    b"pfmerge", b"pfadd", b"georadius", b"georadiusstore", b"georadiusbymember", b"georadiusstore",
+    b"xgroup|create", b"xgroup-create", b"xgroup|setid", b"xgroup-setid", b"xgroup|destroy", b"xgroup-destroy",
+    b"xgroup|delconsumer", b"xgroup-delconsumer", b"xgroup|createconsumer", b"", b"xreadgroup", b"", b"xack", b"",
+    b"xclaim", b"", b"xautoclaim", b"",
 ]
 
 
-cdef const char* event_of(const Command* command, bint first) noexcept nogil:
+cdef const char* event_of(const Command* command) noexcept nogil:
     cdef int i
-    if strncmp(command.name, b"rename", 6) == 0:
-        return b"rename_from" if first else b"rename_to"
-    if strcmp(command.name, b"move") == 0:
-        return b"move_from" if first else b"move_to"
     for i in range(OTHER_NAMES):
         if strcmp(command.name, other_names[2 * i]) == 0:
             return other_names[2 * i + 1]
     return command.name
 
 
-cdef uint32_t notice_of(const Command* command) noexcept nogil:
+cdef uint32_t class_of(const Command* command) noexcept nogil:
     if command.group == GROUP_GENERIC:
-        return NOTIFY_GENERIC
+        return NOTIFY_LIST if strcmp(command.name, b"sort") == 0 else NOTIFY_GENERIC
     if command.group == GROUP_LIST:
         return NOTIFY_LIST
     if command.group == GROUP_SET:
@@ -58,37 +52,19 @@ cdef uint32_t notice_of(const Command* command) noexcept nogil:
     return NOTIFY_STREAM if command.group == GROUP_STREAM else NOTIFY_STRING
 
 
-cdef bint tell_change(Call* c, uint32_t database, Key key, bint first) noexcept nogil:
-    cdef const Item* item = key_find(c.store.versions.base, &c.store.versions.head, database, key)
-    cdef const char* event = event_of(c.command, first)
-    cdef bint told = put_event(&c.store.head, notice_of(c.command), event, database, key)
-    if item == NULL and strcmp(event, b"del") != 0 and strcmp(event, b"rename_from") != 0 and strcmp(event, b"move_from") != 0:
-        return told and put_event(&c.store.head, NOTIFY_GENERIC, b"del", database, key)
-    if item != NULL and end_of(item) and strcmp(event, b"set") == 0:
-        return told and put_event(&c.store.head, NOTIFY_GENERIC, b"expire", database, key)
-    return told
+cdef void announce_changes(Call* c, const char* event) noexcept nogil:
+    if c.store.head.changed.size and event[0] and not c.full:
+        changed(c, put_change_events(&c.store.head, class_of(c.command), event))
+    c.store.head.changed.clear()
 
 
-cdef void tell_changes(Call* c) noexcept nogil:
-    """Each key once, in the order in which they were changed."""
-    cdef Vec[char]* noted = &c.store.head.changed
-    cdef uint32_t database, last = 0
-    cdef bint first = True
-    cdef Key key, before
-    cdef Reader r
-    r.at = noted.data
-    r.end = noted.data + noted.size
-    r.bad = False
-    before.size = 0
-    while r.at < r.end and not c.full and not c.command.flags & FLAG_READ:
-        database = <uint32_t>take_number(&r)
-        key = take_bytes(&r)
-        if first or database != last or key.size != before.size or memcmp(key.bytes, before.bytes, key.size) != 0:
-            changed(c, tell_change(c, database, key, first))
-        first = False
-        before = key
-        last = database
-    noted.clear()
+cdef void announce_command(Call* c) noexcept nogil:
+    announce_changes(c, event_of(c.command))
+
+
+cdef void announce(Call* c, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
+    c.store.head.changed.clear()
+    changed(c, put_event(&c.store.head, event_class, event, database, key))
 
 
 cdef void set_event_flags(Call* c) noexcept nogil:

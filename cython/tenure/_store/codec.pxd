@@ -44,6 +44,14 @@ cdef inline void put_bytes(Vec[char]* out, Key bytes) noexcept nogil:
     out.size += bytes.size
 
 
+cdef inline Reader reader_of(const char* bytes, size_t size) noexcept nogil:
+    cdef Reader r
+    r.at = bytes
+    r.end = bytes + size
+    r.bad = False
+    return r
+
+
 cdef inline uint64_t take_number(Reader* r) noexcept nogil:
     cdef uint64_t number = 0
     cdef int shift = 0

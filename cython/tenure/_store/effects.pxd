@@ -39,14 +39,14 @@ cdef struct Head:
     Vec[char] packed            # scratch
     BlockedRequests blocked     # told of every key that is changed while evaluating
     uint32_t event_flags        # ... and so is everybody who wants to hear of it (keyspace_events.pxd); 0: nobody does
-    Vec[char] changed           # by the command at hand: database and key of each, for that
+    Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
     # A unit gives no value more bytes than this: an effect that would do it answers False. What the log says is always done.
     uint64_t most_value
     uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_UNIT; 0: there is no room
     uint32_t kinds              # the highest kind of effect that every member knows; 0: those that all builds know
     # The element that was written last, in `written`: another one of its collection needs no key.
     size_t element_end          # 0: there is none in this unit
-    size_t element_key
+    size_t element_key          # where its key begins, with the size in front
     uint32_t element_database
     uint32_t element_type
 

@@ -1,7 +1,7 @@
 """What each effect does to the head. See `effects.pxd`."""
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
-from libc.string cimport memcmp, memcpy, memset
+from libc.string cimport memcpy, memset
 
 from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
 from tenure._store.changes cimport (
@@ -9,7 +9,7 @@ from tenure._store.changes cimport (
     EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, Change,
     take_change,
 )
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number
+from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes
 from tenure._store.elements cimport (
     TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count, elements_digest, front_bytes, is_packed,
     value_bytes, walk_element, walk_first, walk_next,
@@ -22,7 +22,7 @@ from tenure._store.packed cimport (
     PACKED_BYTES, PACKED_HEAD, PACKED_MOST, Place, packed_change, packed_count, packed_digest, packed_find,
 )
 from tenure._store.space cimport space_place, space_take, swapped64
-from tenure._store.tree cimport tree_find, tree_put, tree_remove
+from tenure._store.tree cimport keys_equal, tree_find, tree_put, tree_remove
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
 
 
@@ -81,11 +81,14 @@ cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
     return True
 
 
-cdef inline void note_change(Head* h, uint32_t database, Key key) noexcept nogil:
+cdef inline void note_change(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    """Call before the key is changed. Without memory, the change has no keyspace event."""
     if h.blocked.waiters.size:
         blocked_touch(&h.blocked, database, key)
-    if h.event_flags and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 2 * NUMBER_BYTES):
-        put_number(&h.changed, database)        # without memory nobody hears of it
+    if h.event_flags and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 4 * NUMBER_BYTES):
+        put_number(&h.changed, kind)
+        put_number(&h.changed, find(h, database, key) != NULL)
+        put_number(&h.changed, database)
         put_bytes(&h.changed, key)
 
 
@@ -94,14 +97,14 @@ cdef inline void write_key(Head* h, uint32_t kind, uint32_t database, Key key) n
         put_number(h.written, kind)
         put_number(h.written, database)
         put_bytes(h.written, key)
-        note_change(h, database, key)
+        note_change(h, kind, database, key)
 
 
-cdef inline void write_target(Head* h, uint32_t database, Key key) noexcept nogil:
+cdef inline void write_target(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
     if h.written != NULL:
         put_number(h.written, database)
         put_bytes(h.written, key)
-        note_change(h, database, key)
+        note_change(h, kind, database, key)
 
 
 # ------------------------------------------------------------------------------------------------------------- items
@@ -366,9 +369,11 @@ cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
 
 cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
     """Whether the effect that was written last put an element into the same collection."""
-    return (
-        h.element_end != 0 and h.element_end == h.written.size and h.element_database == database and h.element_type == type
-        and h.element_key + key.size <= h.written.size and memcmp(h.written.data + h.element_key, key.bytes, key.size) == 0)
+    cdef Reader r
+    if h.element_end == 0 or h.element_end != h.written.size or h.element_database != database or h.element_type != type:
+        return False
+    r = reader_of(h.written.data + h.element_key, h.written.size - h.element_key)
+    return keys_equal(take_bytes(&r), key)
 
 
 cdef void write_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
@@ -376,10 +381,10 @@ cdef void write_element(Head* h, uint32_t database, Key key, uint32_t type, Key 
         return
     if h.kinds >= EFFECT_MORE and is_element_before(h, database, key, type):
         put_number(h.written, EFFECT_MORE)
-        note_change(h, database, key)
+        note_change(h, EFFECT_ELEMENT, database, key)
     else:
+        h.element_key = h.written.size + 2      # the kind and the database take a byte each
         write_key(h, EFFECT_ELEMENT, database, key)
-        h.element_key = h.written.size - key.size
         h.element_database = database
         h.element_type = type
         put_number(h.written, type)
@@ -477,7 +482,7 @@ cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     if not ready(h, <uint64_t>to.size * 2 + key.size, 6):
         return False
     write_key(h, EFFECT_MOVE, database, key)
-    write_target(h, to_database, to)
+    write_target(h, EFFECT_MOVE, to_database, to)
     moved = moved_item(h.versions, item, end_in_item(item), to)
     remove_item(h, database, key, False)
     put_item(h, to_database, moved, True)
@@ -499,7 +504,7 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     if not ready(h, <uint64_t>to.size * 2 + key.size, 6):
         return False
     write_key(h, EFFECT_COPY, database, key)
-    write_target(h, to_database, to)
+    write_target(h, EFFECT_COPY, to_database, to)
     if item.form != FORM_TREES:
         put_item(h, to_database, moved_item(v, item, end_in_item(item), to), True)
         return True
@@ -530,6 +535,8 @@ cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
             retire_tree(h.versions, d.ends)
             retire_tree(h.versions, d.keys)
             memset(d, 0, sizeof(Database))
+            if h.blocked.even_gone:
+                blocked_touch_database(&h.blocked, i)
     return True
 
 

@@ -1,7 +1,7 @@
-"""Keyspace notifications: messages that a key has changed, put into the log by the leader beside the change itself.
+"""Keyspace events: messages about a key, which the leader puts into the log beside the change itself.
 
-Which ones is a setting of the group, in its own database: Redis's letters (`notify-keyspace-events`). Nothing is noted while it
-is empty. Names of events are Redis's and come from `_redis/keyspace_events.pyx`, but for `expired`.
+The setting `notify-keyspace-events` selects them by Redis's letters, and is stored in the group's own database. While it is
+empty, changes are not recorded. `_redis/keyspace_events.pyx` names the events of Redis commands.
 """
 
 from libc.stdint cimport uint32_t
@@ -20,14 +20,20 @@ cdef enum EventFlag:
     NOTIFY_HASH = 1 << 6
     NOTIFY_SORTED_SET = 1 << 7
     NOTIFY_EXPIRED = 1 << 8
-    NOTIFY_EVICTED = 1 << 9     # nothing is
+    NOTIFY_EVICTED = 1 << 9     # never happens
     NOTIFY_STREAM = 1 << 10
+    NOTIFY_MODULE = 1 << 11     # never happens
+    NOTIFY_MISS = 1 << 12
+    NOTIFY_NEW = 1 << 13
 
-# What letters mean. False: one of them means nothing.
+# Parses the setting. False: a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
 # As a state has them, for `Head.event_flags`; 0: none.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil
 cdef bint event_flags_set(Head* h, Key letters) noexcept nogil         # as an effect; False: there is no room
-# As a part of the unit at hand, if it is wanted. False: there is no room.
-cdef bint put_event(Head* h, uint32_t notice, const char* event, uint32_t database, Key key) noexcept nogil
+# Adds an event to the current atomic write, if the setting selects it. False: there is no room.
+cdef bint put_event(Head* h, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil
+# Adds `event` for each key in `Head.changed`, with the events that Redis sends around it: `new`, `del`, and `expire` after
+# `set`. Empties `Head.changed`. False: there is no room.
+cdef bint put_change_events(Head* h, uint32_t event_class, const char* event) noexcept nogil

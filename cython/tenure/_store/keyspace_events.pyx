@@ -1,16 +1,18 @@
 """See `keyspace_events.pxd`."""
 
-from libc.stdint cimport uint32_t
+from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcpy, strchr, strlen
+from libc.string cimport memcpy, memset, strchr, strcmp, strlen
 
-from tenure._store.effects cimport key_find, put_message, put_string
+from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
+from tenure._store.codec cimport Reader, reader_of, take_bytes, take_number
+from tenure._store.effects cimport NEVER, end_of, key_find, put_message, put_string
 from tenure._store.elements cimport value_bytes
 from tenure._store.node cimport OWN_DATABASE, Item
+from tenure._store.tree cimport keys_equal
 
-cdef const char* LETTERS = b"KEg$lshzxet"
+cdef const char* LETTERS = b"KEg$lshzxetdmn"
 cdef const char* ALL = b"g$lshztxe"                       # A
-cdef const char* UNUSED = b"dmn"                        # modules, misses and new keys: accepted, and never told
 cdef Key PLACE
 PLACE.bytes = b"notices"
 PLACE.size = 7
@@ -35,10 +37,9 @@ cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil:
         if letters.bytes[i] == 0:
             return False
         found = strchr(LETTERS, letters.bytes[i])
-        if found != NULL:
-            event_flags[0] |= <uint32_t>1 << <uint32_t>(found - LETTERS)
-        elif strchr(UNUSED, letters.bytes[i]) == NULL:
+        if found == NULL:
             return False
+        event_flags[0] |= <uint32_t>1 << <uint32_t>(found - LETTERS)
     return True
 
 
@@ -65,10 +66,10 @@ cdef bint event_flags_set(Head* h, Key letters) noexcept nogil:
     return True
 
 
-cdef bint put_event(Head* h, uint32_t notice, const char* event, uint32_t database, Key key) noexcept nogil:
+cdef bint put_event(Head* h, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
     cdef Key channel, text
     cdef int size
-    if not h.event_flags & notice:
+    if not h.event_flags & event_class or database == OWN_DATABASE:
         return True
     text.bytes = event
     text.size = <uint32_t>strlen(event)
@@ -87,3 +88,49 @@ cdef bint put_event(Head* h, uint32_t notice, const char* event, uint32_t databa
         channel.size = <uint32_t>size + text.size
         return put_message(h, 0, channel, key)
     return True
+
+
+cdef struct KeyChange:
+    # A record of `Head.changed`.
+    uint64_t effect
+    bint existed
+    uint32_t database
+    Key key
+
+
+cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const KeyChange* first) noexcept nogil:
+    """`first`: the first of the changes that a command made to the key."""
+    cdef const Item* item = key_find(h.versions.base, &h.versions.head, first.database, first.key)
+    cdef bint expires = item != NULL and end_of(item) != NEVER and strcmp(event, b"set") == 0
+    cdef bint is_new = not first.existed or strcmp(event, b"restore") == 0      # RESTORE deletes the key that it replaces
+    if item == NULL:
+        # a collection that lost its last element has two events, a key that was deleted as a whole has one
+        return (first.effect == EFFECT_DROP or put_event(h, event_class, event, first.database, first.key)) and put_event(
+            h, NOTIFY_GENERIC, b"del", first.database, first.key)
+    return (
+        (not is_new or put_event(h, NOTIFY_NEW, b"new", first.database, first.key))
+        and put_event(h, event_class, event, first.database, first.key)
+        and (not expires or put_event(h, NOTIFY_GENERIC, b"expire", first.database, first.key)))
+
+
+cdef inline bint continues(const KeyChange* change, const KeyChange* previous) noexcept nogil:
+    """Whether two changes share one event. A key that MSET names twice has two."""
+    return change.database == previous.database and keys_equal(change.key, previous.key) and not (
+        change.effect == EFFECT_STRING and previous.effect == EFFECT_STRING)
+
+
+cdef bint put_change_events(Head* h, uint32_t event_class, const char* event) noexcept nogil:
+    cdef Reader r = reader_of(h.changed.data, h.changed.size)
+    cdef KeyChange change, previous
+    cdef bint room = True
+    memset(&previous, 0, sizeof(previous))
+    while room and r.at < r.end:
+        change.effect = take_number(&r)
+        change.existed = take_number(&r) != 0
+        change.database = <uint32_t>take_number(&r)
+        change.key = take_bytes(&r)
+        if previous.effect == 0 or not continues(&change, &previous):
+            room = put_key_events(h, event_class, event, &change)
+        previous = change
+    h.changed.clear()
+    return room

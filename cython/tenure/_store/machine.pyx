@@ -32,9 +32,9 @@ from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
 from tenure._store.store cimport (
-    APPLIED, Listener, store_apply, store_digest, store_entry, store_follow, store_lead, store_listen, store_listen_no_more,
-    store_logged, store_new, store_refused, store_release, store_retain, store_atomic_write,
-    store_expire, store_follow_date, store_set_clock, date_of,
+    APPLIED, Listener, date_of, store_apply, store_atomic_write, store_digest, store_entry, store_expire, store_follow,
+    store_follow_date, store_lead, store_listen, store_listen_no_more, store_logged, store_new, store_refused, store_release,
+    store_replaced, store_retain, store_set_clock,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
@@ -136,6 +136,7 @@ cdef int machine_load_adopt(void* self, void* load) noexcept nogil:
     if not load_adopt(<Load*>load, s.versions):
         return MACHINE_NO_MEMORY
     journal_restart(journal_of(s), s.versions.committed)
+    store_replaced(s)
     return MACHINE_OK
 
 

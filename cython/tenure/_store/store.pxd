@@ -50,6 +50,10 @@ cdef struct Store:
     Vec[Listener] listeners
     uint32_t holders            # a host, and readers beside it
     int64_t differs_ms          # since when, by the group's time, wall clocks have said another date; 0 = they do not
+    # Statistics of what this member evaluated as a leader.
+    uint64_t keys_found
+    uint64_t keys_absent
+    uint64_t expired_keys
 
 cdef enum ApplyCode:
     APPLIED = 0
@@ -77,6 +81,8 @@ cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
 
 cdef bint store_listen(Store* store, const Listener* listener) noexcept nogil
 cdef void store_listen_no_more(Store* store, const void* self) noexcept nogil
+# Tells the listeners that a snapshot replaced the state, so that any key may have changed.
+cdef void store_replaced(Store* store) noexcept nogil
 
 # ---- a leader
 

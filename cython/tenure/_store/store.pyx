@@ -15,7 +15,7 @@ from tenure._store.changes cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
     MOST_VALUE, Change, take_change,
 )
-from tenure._store.codec cimport Reader
+from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport (
     EFFECTS_DONE, EFFECTS_FULL, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date, next_message,
     state_digest,
@@ -23,6 +23,7 @@ from tenure._store.effects cimport (
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
 from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.space cimport space_at, space_free, space_new
+from tenure._store.tree cimport keys_equal
 from tenure._store.versions cimport (
     versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal,
 )
@@ -117,44 +118,62 @@ cdef void store_listen_no_more(Store* s, const void* listener) noexcept nogil:
             return
 
 
-cdef void tell_messages(Store* s, const char* entry, uint64_t size) noexcept nogil:
+cdef inline bint wants_keys(const Listener* listener) noexcept nogil:
+    return listener.wants_keys != NULL and listener.wants_keys(listener.self)
+
+
+cdef void store_replaced(Store* s) noexcept nogil:
+    cdef Key none
+    cdef size_t i
+    none.bytes, none.size = b"", 0
+    for i in range(s.listeners.size):
+        if wants_keys(&s.listeners.data[i]):
+            s.listeners.data[i].touch(s.listeners.data[i].self, none, True)
+
+
+cdef void tell_messages(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
     cdef uint64_t at = 0
     cdef uint32_t kind
     cdef Key channel, text
-    cdef size_t i
-    while s.listeners.size and next_message(entry, size, &at, &kind, &channel, &text):
-        for i in range(s.listeners.size):
-            s.listeners.data[i].tell(s.listeners.data[i].self, kind, channel, text)
+    while next_message(entry, size, &at, &kind, &channel, &text):
+        listener.tell(listener.self, kind, channel, text)
 
 
 cdef inline bint changes_key(uint32_t kind) noexcept nogil:
     return kind != EFFECT_ATOMIC_WRITE and kind != EFFECT_TIME and kind != EFFECT_MESSAGE and kind != EFFECT_DATE
 
 
-cdef void tell_keys(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
-    cdef Reader r
+cdef void tell_keys_and_messages(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
+    """In the order of the entry. Consecutive changes of one key are reported once."""
+    cdef Reader r = reader_of(entry + 1, size - 1)
     cdef Change c
-    r.at = entry + 1
-    r.end = entry + size
-    r.bad = False
+    cdef Key none, last
+    none.bytes, none.size = NULL, 0
+    last = none
     c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end and not r.bad:
         take_change(&r, &c)
-        if c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
-            listener.touch(listener.self, c.key, True)
+        if c.kind == EFFECT_MESSAGE:
+            listener.tell(listener.self, <uint32_t>c.number, c.second, c.value)
+            last = none
+        elif c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
+            listener.touch(listener.self, none, True)
         elif changes_key(c.kind) and c.database != OWN_DATABASE:
-            listener.touch(listener.self, c.key, False)
+            if c.kind != EFFECT_COPY and (last.bytes == NULL or not keys_equal(c.key, last)):
+                listener.touch(listener.self, c.key, False)
+                last = c.key
             if c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
                 listener.touch(listener.self, c.second, False)
 
 
 cdef void tell(Store* s, const char* entry, uint64_t size) noexcept nogil:
-    """What was applied, to those who want to hear."""
+    """Reports an applied entry to the listeners."""
     cdef size_t i
-    tell_messages(s, entry, size)
     for i in range(s.listeners.size):
-        if s.listeners.data[i].wants_keys != NULL and s.listeners.data[i].wants_keys(s.listeners.data[i].self):
-            tell_keys(&s.listeners.data[i], entry, size)
+        if wants_keys(&s.listeners.data[i]):
+            tell_keys_and_messages(&s.listeners.data[i], entry, size)
+        else:
+            tell_messages(&s.listeners.data[i], entry, size)
 
 
 cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil:
@@ -215,6 +234,8 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     versions_return(s.versions, to)
     s.entry.size = s.unit_at
     s.head.begun = False
+    s.head.changed.clear()
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
 
 
 cdef bint store_changed(const Store* s) noexcept nogil:
@@ -238,6 +259,7 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
     cdef bint room = put_event(&s.head, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # it is told already
+    s.expired_keys += room and database != OWN_DATABASE
     return room
 
 

@@ -9,6 +9,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
 from tenure._store.elements cimport value_bytes
+from tenure._store.keyspace_events cimport NOTIFY_STRING, put_change_events
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language, drop_ended
 from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
 from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
@@ -131,6 +132,8 @@ cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept
                 return False
             room[0] = (frees or s.space.in_use <= s.max_bytes) and put_string(
                 &s.head, database, key, s.head.now_ms + <int64_t>ttl_ms if ttl_ms else <int64_t>NEVER, value)
+        if room[0] and s.head.changed.size:
+            room[0] = put_change_events(&s.head, NOTIFY_STRING, b"set")
         if not room[0]:
             return True
     return not r.bad and r.at == r.end

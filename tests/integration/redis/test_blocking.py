@@ -194,3 +194,40 @@ def test_nothing_is_kept_for_the_sake_of_one_who_waits(shared: Cluster) -> None:
             if turn == 200:
                 before = leader.info("memory")["used_memory_dataset"]
         assert leader.info("memory")["used_memory_dataset"] < before + 400_000
+
+
+GROUP_READ = "XGROUP CREATE k g $ MKSTREAM", "XREADGROUP GROUP g c BLOCK 0 STREAMS k >"
+
+
+@pytest.mark.parametrize(
+    ("before", "blocking", "meanwhile"),
+    [
+        ("", "BLPOP k 0", "SET k x; DEL k; RPUSH k a"),
+        ("", "BRPOP k j 0", "SADD k x; RPUSH j a"),
+        ("", "BLMPOP 0 2 k j LEFT", "SET k x; RPUSH j a"),
+        ("", "BLMOVE k j LEFT LEFT 0", "HSET k f v; RPUSH i a; RENAME i k"),
+        ("", "BRPOPLPUSH k j 0", "SET j x; RPUSH k a"),
+        ("", "BZPOPMAX k j 0", "RPUSH k x; ZADD j 1 a"),
+        ("", "BZMPOP 0 2 k j MIN", "SET k x; ZADD j 1 a"),
+        ("XADD k 1-0 f v", "XREAD BLOCK 0 STREAMS k j $ $", "SET k x; XADD j 1-0 f v"),
+        (*GROUP_READ, "FLUSHALL"),
+        (*GROUP_READ, "FLUSHDB"),
+        (*GROUP_READ, "SWAPDB 0 1"),
+        (*GROUP_READ, "SET k x"),
+        (*GROUP_READ, "XGROUP DESTROY k g"),
+        (*GROUP_READ, "SELECT 1; FLUSHDB; SELECT 0; XADD k 1-0 f v"),
+    ],
+)
+def test_a_blocked_command_whose_key_is_replaced_ends_as_in_redis(
+    shared: Cluster, redis_server: int, before: str, blocking: str, meanwhile: str
+) -> None:
+    def outcome(port: int) -> object:
+        with Wire(port) as blocked, Wire(port) as other:
+            other.run(f"FLUSHALL; {before}")
+            wait_until(lambda: "blocked_clients:0" in str(other.call("INFO", "clients")))
+            blocked.pipeline(blocking)
+            wait_until(lambda: "blocked_clients:1" in str(other.call("INFO", "clients")))
+            other.run(meanwhile)
+            return blocked.reply()
+
+    assert outcome(shared.follower().port) == outcome(redis_server)

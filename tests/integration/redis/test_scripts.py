@@ -14,6 +14,7 @@ from redis.retry import Retry
 from tenure._redis.scripting.script_runs import limit_scripts
 
 from .cluster import cluster, wait_until
+from .wire import Wire
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -239,3 +240,13 @@ def test_a_script_goes_to_the_next_leader_when_its_own_is_cut_off(tmp_path: Path
                 network.let_go()
                 assert ended.result() == "ended"
                 assert client.get("runs") == "1"
+
+
+def test_followers_tell_collections_apart_whose_keys_begin_alike(shared: Cluster) -> None:
+    """The log omits the key of an element that goes into the same collection as the one before it."""
+    script = "for _, key in ipairs(KEYS) do redis.call('SADD', key, key) end"
+    keys = [b"jobs:1", b"jobs", b""]
+    with Wire(shared.follower().port) as wire:
+        wire.call("FLUSHALL")
+        wire.call("EVAL", script, len(keys), *keys)
+        assert [wire.call("SMEMBERS", key) for key in keys] == [[key] for key in keys]

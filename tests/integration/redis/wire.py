@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import socket
 
 
@@ -37,6 +38,10 @@ def encode(*arguments: bytes | str | int) -> bytes:
     return b"".join(out)
 
 
+def parse(commands: str) -> list[list[str]]:
+    return [shlex.split(command) for command in commands.split(";") if command.strip()]
+
+
 class Wire:
     def __init__(self, port: int, timeout_s: float = 20) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout_s)
@@ -59,6 +64,18 @@ class Wire:
     def call(self, *arguments: bytes | str | int) -> object:
         self.send(encode(*arguments))
         return self.reply()
+
+    def run(self, commands: str) -> list[object]:
+        """The replies to commands that are separated by semicolons, each sent after the reply before it."""
+        return [self.call(*words) for words in parse(commands)]
+
+    def pipeline(self, commands: str) -> None:
+        """Sends such commands at once, and reads nothing."""
+        self.send(b"".join(encode(*words) for words in parse(commands)))
+
+    def until(self, last: object) -> list[object]:
+        """All replies and messages before `last`."""
+        return list(iter(self.reply, last))
 
     def reply(self) -> object:
         line = self.file.readline()

@@ -158,3 +158,15 @@ def test_what_chance_takes_is_there_and_is_gone_afterwards(beside: Beside):
     taken = set(members(beside.ours.call(b"SPOP", b"s", b"200")))
     assert len(taken) == 200
     assert set(members(beside.ours.call(b"SMEMBERS", b"s"))) == everything - taken
+
+
+def test_a_rotated_list_of_one_element_keeps_its_ttl(beside: Beside) -> None:
+    beside.call(b"RPUSH", b"l", b"a")
+    beside.call(b"EXPIRE", b"l", b"1000")
+    beside.call(b"RPOPLPUSH", b"l", b"l")
+    assert beside.call(b"PERSIST", b"l") == b":1\r\n"
+
+
+def test_a_blocking_move_from_another_type_is_refused_once(beside: Beside) -> None:
+    beside.call(b"SET", b"k", b"v")
+    assert beside.call(b"BLMOVE", b"k", b"l", b"LEFT", b"LEFT", b"1").count(b"WRONGTYPE") == 1

@@ -123,3 +123,12 @@ def test_dumps_are_exchanged_with_a_real_server(beside: Beside):
         beside.call(b"FCALL", b"show", b"1", b"a", b"b")
     beside.call(b"FUNCTION", b"RESTORE", b"x")
     beside.call(b"FUNCTION", b"RESTORE", ours[:-1] + b"x")
+
+
+@pytest.mark.parametrize("blank", [b" ", b"  ", b"\t", b"\r", b" \r"])
+def test_a_shebang_line_may_have_any_white_space(beside: Beside, blank: bytes) -> None:
+    library = b"#!lua%bname=spaced%b\nredis.register_function('one', function() return 1 end)" % (blank, blank)
+    beside.call(b"FUNCTION", b"LOAD", library)
+    assert beside.call(b"FCALL", b"one", b"0") == b":1\r\n"
+    assert beside.call(b"EVAL", b"#!lua%bflags=no-writes%b\nreturn 1" % (blank, blank), b"0") == b":1\r\n"
+    assert beside.call(b"EVAL", b"#!lua%b\nreturn 1" % blank, b"0") == b":1\r\n"

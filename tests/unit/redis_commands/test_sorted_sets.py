@@ -146,3 +146,19 @@ def test_what_chance_takes_is_there(beside: Beside):
     reply = beside.ours.call(b"ZRANDMEMBER", b"z", b"100", b"WITHSCORES").split(b"\r\n")[2::2]
     assert reply[::2] == reply[1::2]
     assert len(set(reply)) == 100
+
+
+@pytest.mark.parametrize("size", [2, 9, 300])
+def test_lexical_ranges_over_different_scores(beside: Beside, size: int) -> None:
+    """In a large set Redis's result depends on its random skip list, unless the scores rise with the members."""
+    dice = random.Random(size)
+    for _ in range(5):
+        for rank, member in enumerate(sorted(b"m%d" % number for number in range(size))):
+            beside.call(b"ZADD", b"lex", b"%d" % (rank // 3 if size > 128 else dice.randrange(4)), member)
+        for _ in range(30):
+            low, high = dice.choice(MEMBER_EDGES), dice.choice(MEMBER_EDGES)
+            beside.call(b"ZRANGEBYLEX", b"lex", low, high)
+            beside.call(b"ZREVRANGEBYLEX", b"lex", high, low)
+            beside.call(b"ZLEXCOUNT", b"lex", low, high)
+        beside.call(b"ZREMRANGEBYLEX", b"lex", b"[m1", b"(m5")
+        beside.call(b"ZRANGE", b"lex", b"0", b"-1")

@@ -214,3 +214,12 @@ def test_a_large_stream_with_thousands_of_pending_entries(beside: Beside):
     beside.call(b"XPENDING", b"s", b"g")
     beside.call(b"XGROUP", b"DESTROY", b"s", b"g")
     beside.call(b"XINFO", b"STREAM", b"s", apart=INSTANTS[b"XINFO"])
+
+
+def test_only_setid_takes_the_lowest_and_the_highest_id(beside: Beside) -> None:
+    beside.call(b"XADD", b"s", b"1-0", b"f", b"v")
+    beside.call(b"XGROUP", b"CREATE", b"s", b"g", b"$")
+    for id in (b"+", b"-", b"(0"):
+        beside.call(b"XGROUP", b"CREATE", b"s", b"other", id)
+        beside.call(b"XGROUP", b"SETID", b"s", b"g", id)
+        beside.call(b"XREADGROUP", b"GROUP", b"g", b"c", b"STREAMS", b"s", b">")

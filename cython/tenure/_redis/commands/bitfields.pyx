@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word,
-    parse_integer, say_array, say_error, say_integer, say_nil, say_syntax, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
+    peek_key, say_array, say_error, say_integer, say_nil, say_syntax, string_of, take_integer,
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
@@ -165,8 +165,7 @@ cdef bint fit(const Field* f, Wide* number) noexcept nogil:
 
 
 cdef bint run_field(Call* c, const Field* f) noexcept nogil:
-    cdef bint refused
-    cdef Wide old = read_field(string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), f), fresh
+    cdef Wide old = read_field(string_of(c, peek_key(c, c.arguments[1])), f), fresh
     if f.action == GET:
         say_integer(c, <int64_t>old)
         return True

@@ -5,8 +5,8 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word,
-    parse_integer, say_error, say_integer, say_syntax, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
+    read_typed, say_error, say_integer, say_syntax, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport MOST_VALUE
@@ -236,7 +236,7 @@ cdef void bitop(Call* c) noexcept nogil:
     if not take_operation(c, &operation):
         return
     for i in range(3, c.count):
-        value = string_of(c, find_typed(c, c.arguments[i], TYPE_STRING, &refused))
+        value = string_of(c, read_typed(c, c.arguments[i], TYPE_STRING, &refused))
         if refused:
             return
         size = max(size, <uint64_t>value.size)

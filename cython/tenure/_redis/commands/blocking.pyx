@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strlen
 
-from tenure._redis.blocked cimport take_patience, wait_for
+from tenure._redis.blocked cimport still_lacks, take_patience, wait_for
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
     GROUP_SORTED_SET, Call, find_typed, parse_integer, say_array, say_bulk, say_nil, say_nil_array,
@@ -42,7 +42,7 @@ cdef uint32_t first_with_something(Call* c, uint32_t begin, uint32_t end, Type t
     """Which of these arguments names a key that there is; `end`: none does."""
     cdef uint32_t i
     for i in range(begin, end):
-        if find_typed(c, c.arguments[i], type, refused) != NULL or refused[0]:
+        if not still_lacks(c, c.arguments[i], type) and find_typed(c, c.arguments[i], type, refused) != NULL:
             return i
     return end
 
@@ -122,10 +122,11 @@ cdef void move(Call* c, const char* name) noexcept nogil:
     cdef int64_t timeout_ms
     if not take_patience(c, c.arguments[c.count - 1], &timeout_ms):
         return
-    if find_typed(c, c.arguments[1], TYPE_LIST, &refused) != NULL:
+    if first_with_something(c, 1, 2, TYPE_LIST, &refused) == 2:
+        if not wait_for(c, c.arguments + 1, 1, timeout_ms, False, NO_NOTE):
+            say_nil(c)
+    elif not refused:
         make(c, name, c.arguments, c.count - 1)
-    elif not refused and not wait_for(c, c.arguments + 1, 1, timeout_ms, False, NO_NOTE):
-        say_nil(c)
 
 
 cdef void blmove(Call* c) noexcept nogil:

@@ -16,3 +16,5 @@ cdef ExpiryWord expiry_word(Key word) noexcept nogil
 # above 0.
 cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noexcept nogil
 cdef void say_invalid_expire(Call* c) noexcept nogil
+# Sets when an existing key expires, or deletes it if that instant has passed. False: there is no room.
+cdef bint expire_at(Call* c, Key key, int64_t end_ms) noexcept nogil

@@ -3,7 +3,10 @@
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf
 
-from tenure._redis.call cimport is_word, say_error, take_integer, time_of_date
+from tenure._redis.call cimport changed, is_word, say_error, take_integer, time_of_date
+from tenure._redis.keyspace_events cimport announce
+from tenure._store.effects cimport drop_key, set_end
+from tenure._store.keyspace_events cimport NOTIFY_GENERIC
 
 
 cdef ExpiryWord expiry_word(Key word) noexcept nogil:
@@ -40,3 +43,11 @@ cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noex
         value = max(time_of_date(c, value), <int64_t>1)     # 0 would be no end
     end_ms[0] = value
     return True
+
+
+cdef bint expire_at(Call* c, Key key, int64_t end_ms) noexcept nogil:
+    if end_ms <= c.now_ms:
+        return changed(c, drop_key(&c.store.head, c.database, key))
+    if changed(c, set_end(&c.store.head, c.database, key, end_ms)):
+        announce(c, NOTIFY_GENERIC, b"expire", c.database, key)     # also if the instant is the same as before
+    return not c.full

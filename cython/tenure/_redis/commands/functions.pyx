@@ -27,7 +27,7 @@ from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.scripting.lua_commands cimport flag_name, is_plain_name
 from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, give_interpreter
-from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count
+from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
 from tenure._redis.table cimport declare, say_help
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
@@ -166,12 +166,8 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
         return False
     body[0] = <uint32_t>(end - code.bytes)
     at = code.bytes + 2
-    while at <= end:
-        word.bytes = at
-        while at < end and at[0] != c" ":
-            at += 1
-        word.size = <uint32_t>(at - word.bytes)
-        at += 1
+    while at < end:
+        word = take_shebang_word(&at, end)
         if engine.bytes == NULL:
             engine = word
         elif word.size < 5 or not is_word(key_of(word.bytes, 5), b"name="):

@@ -6,8 +6,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, find_typed, is_word,
-    parse_float, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_number, say_syntax, take_float,
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, is_word, parse_float,
+    read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_number, say_syntax, take_float,
     take_integer,
 )
 from tenure._redis.commands.sorted_sets cimport Adding, add_all
@@ -51,7 +51,7 @@ cdef bint take_atomic_write(Call* c, Key word, double* metres) noexcept nogil:
 
 
 cdef inline Item* places_of(Call* c, Key key, bint* refused) noexcept nogil:
-    return find_typed(c, key, TYPE_SORTED_SET, refused)
+    return read_typed(c, key, TYPE_SORTED_SET, refused)
 
 
 cdef bint find_place(Call* c, const Item* item, Key member, Place* place) noexcept nogil:

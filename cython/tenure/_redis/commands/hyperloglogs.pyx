@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, find_typed, say_error,
-    say_integer, say_ok, string_of,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, find_typed, read_typed,
+    say_error, say_integer, say_ok, string_of,
 )
 from tenure._redis.encodings.hyperloglog cimport (
     REGISTERS, SKETCH_HEAD, has_count, is_dense, is_sketch, register_of, hyperloglog_estimate, hyperloglog_group,
@@ -21,10 +21,10 @@ cdef enum:
     FEW = 16                    # registers
 
 
-cdef bint merge_key(Call* c, Key key, uint8_t* registers, Item** item) noexcept nogil:
+cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item** item) noexcept nogil:
     """False: the reply says what is wrong with it."""
     cdef bint refused
-    item[0] = find_typed(c, key, TYPE_STRING, &refused)
+    item[0] = read_typed(c, key, TYPE_STRING, &refused) if is_source else find_typed(c, key, TYPE_STRING, &refused)
     if refused:
         return False
     if item[0] == NULL:
@@ -78,7 +78,7 @@ cdef void pfadd(Call* c) noexcept nogil:
     cdef Key value
     cdef bint done
     memset(registers, 0, sizeof(registers))
-    if not merge_key(c, c.arguments[1], registers, &item):
+    if not merge_key(c, c.arguments[1], False, registers, &item):
         return
     for i in range(2, c.count):
         place = register_of(c.arguments[i], &rank)
@@ -105,7 +105,7 @@ cdef void pfcount(Call* c) noexcept nogil:
     cdef uint32_t i
     memset(registers, 0, sizeof(registers))
     for i in range(1, c.count):
-        if not merge_key(c, c.arguments[i], registers, &item):
+        if not merge_key(c, c.arguments[i], True, registers, &item):
             return
     say_integer(c, <int64_t>hyperloglog_estimate(registers))
 
@@ -116,10 +116,10 @@ cdef void pfmerge(Call* c) noexcept nogil:
     cdef Item* item
     cdef uint32_t i
     memset(registers, 0, sizeof(registers))
-    if not merge_key(c, c.arguments[1], registers, &target):
+    if not merge_key(c, c.arguments[1], True, registers, &target):
         return
     for i in range(2, c.count):
-        if not merge_key(c, c.arguments[i], registers, &item):
+        if not merge_key(c, c.arguments[i], True, registers, &item):
             return
     if put_registers(c, target, registers):
         say_ok(c)

@@ -4,13 +4,15 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
 from tenure._redis.call cimport (
     FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call, changed,
-    date_of_time, find_key, is_word, say_error, say_integer, say_ok, say_simple, say_syntax, take_integer, time_of_date,
-    type_name,
+    date_of_time, find_key, is_word, read_key, say_error, say_integer, say_ok, say_simple, say_syntax, take_integer,
+    time_of_date, type_name,
 )
-from tenure._redis.commands.expiry cimport say_invalid_expire
+from tenure._redis.commands.expiry cimport expire_at, say_invalid_expire
+from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport ALL_DATABASES
 from tenure._store.effects cimport NEVER, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
+from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 from tenure._store.tree cimport tree_count
 
@@ -107,8 +109,7 @@ cdef void expire_by(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
         or (lt and now_end != NEVER and new_end >= now_end)
     ):
         say_integer(c, 0)
-    elif changed(c, drop_key(&c.store.head, c.database, c.arguments[1]) if at <= c.now_ms
-                 else set_end(&c.store.head, c.database, c.arguments[1], at)):
+    elif expire_at(c, c.arguments[1], at):
         say_integer(c, 1)
 
 
@@ -181,6 +182,15 @@ cdef inline bint same_key(Key a, Key b) noexcept nogil:
     return True
 
 
+cdef bint relocate(Call* c, uint32_t database, Key target, const char* left, const char* arrived) noexcept nogil:
+    """Moves the command's first key to `target`, with these two events. False: there is no room."""
+    if changed(c, move_key(&c.store.head, c.database, c.arguments[1], database, target)):
+        announce(c, NOTIFY_NEW, b"new", database, target)
+        announce(c, NOTIFY_GENERIC, left, c.database, c.arguments[1])
+        announce(c, NOTIFY_GENERIC, arrived, database, target)
+    return not c.full
+
+
 cdef bint rename_to(Call* c, bint only_new, bint* there) noexcept nogil:
     """False: the reply is an error, or there is no room."""
     there[0] = False
@@ -193,7 +203,7 @@ cdef bint rename_to(Call* c, bint only_new, bint* there) noexcept nogil:
     there[0] = find_key(c, c.arguments[2]) != NULL
     if only_new and there[0]:
         return True
-    return changed(c, move_key(&c.store.head, c.database, c.arguments[1], c.database, c.arguments[2]))
+    return relocate(c, c.database, c.arguments[2], b"rename_from", b"rename_to")
 
 
 cdef void rename(Call* c) noexcept nogil:
@@ -237,7 +247,7 @@ cdef void move(Call* c) noexcept nogil:
         say_error(c, b"ERR source and destination objects are the same")
     elif find_key(c, c.arguments[1]) == NULL or is_there(c, database, c.arguments[1]):
         say_integer(c, 0)
-    elif changed(c, move_key(&c.store.head, c.database, c.arguments[1], database, c.arguments[1])):
+    elif relocate(c, database, c.arguments[1], b"move_from", b"move_to"):
         say_integer(c, 1)
 
 
@@ -257,9 +267,11 @@ cdef void copy(Call* c) noexcept nogil:
         i += 1
     if database == c.database and same_key(c.arguments[1], c.arguments[2]):
         say_error(c, b"ERR source and destination objects are the same")
-    elif find_key(c, c.arguments[1]) == NULL or (is_there(c, database, c.arguments[2]) and not replaces):
+    elif read_key(c, c.arguments[1]) == NULL or (is_there(c, database, c.arguments[2]) and not replaces):
         say_integer(c, 0)
     elif changed(c, copy_key(&c.store.head, c.database, c.arguments[1], database, c.arguments[2])):
+        announce(c, NOTIFY_NEW, b"new", database, c.arguments[2])
+        announce(c, NOTIFY_GENERIC, b"copy_to", database, c.arguments[2])
         say_integer(c, 1)
 
 

@@ -4,17 +4,20 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy, memset
 
+from tenure._redis.blocked cimport still_lacks
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_LIST, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_ok,
+    find_typed, is_word, parse_integer, peek_key, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_ok,
     say_syntax, say_wrong_arity, take_integer,
 )
 from tenure._redis.encodings.positions cimport Position, position_between, position_key, position_step
+from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport drop_element, drop_key, put_element
 from tenure._store.elements cimport (
     TYPE_LIST, Element, Walk, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next, walk_select,
 )
+from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
 from tenure._store.node cimport Item, Key
 
 
@@ -114,6 +117,7 @@ cdef void pop_several(Call* c, Key key, bint left, uint64_t count) noexcept nogi
     while count and pop_one(c, key, item, left):
         count -= 1
         item = list_at(c, key, &refused)
+    announce_changes(c, b"lpop" if left else b"rpop")
 
 
 cdef void pop(Call* c, bint left) noexcept nogil:
@@ -164,7 +168,6 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
     if refused:
         return
     element_at_end(c, item, left, &element)
-    say_bulk(c, element.value)
     value = element.value
     if value.size > sizeof(copy):       # it lies in the list that it leaves
         bytes = <char*>malloc(value.size)
@@ -173,8 +176,10 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
             return
     memcpy(bytes, value.bytes, value.size)
     value.bytes = bytes
-    if changed(c, drop_element(&c.store.head, c.database, source, element.key)):
-        push_one(c, target, to_left, value)
+    if push_one(c, target, to_left, value):     # first, so that a list that is rotated is never empty and keeps its TTL
+        announce_changes(c, b"lpush" if to_left else b"rpush")
+        pop_one(c, source, list_at(c, source, &refused), left)
+        announce_changes(c, b"lpop" if left else b"rpop")
     if bytes != copy:
         free(bytes)
 
@@ -221,6 +226,8 @@ cdef void lmpop(Call* c) noexcept nogil:
         counted = True
         i += 2
     for i in range(2, word):
+        if still_lacks(c, c.arguments[i], TYPE_LIST):
+            continue
         if list_at(c, c.arguments[i], &refused) != NULL and not refused:
             say_array(c, 2)
             say_bulk(c, c.arguments[i])
@@ -330,6 +337,9 @@ cdef void ltrim(Call* c) noexcept nogil:
         elif not drop_ranked(c, <uint64_t>(begin + count), length - <uint64_t>(begin + count)) or not drop_ranked(
                 c, 0, <uint64_t>begin):
             return
+        announce(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])      # also if nothing was removed
+        if peek_key(c, c.arguments[1]) == NULL:
+            announce(c, NOTIFY_GENERIC, b"del", c.database, c.arguments[1])
     say_ok(c)
 
 

@@ -3,7 +3,7 @@
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_READ, GROUP_SERVER, Call, date_of_time, find_key, is_word, say_array, say_bulk, say_integer, say_nil,
+    FLAG_FAST, FLAG_READ, GROUP_SERVER, Call, date_of_time, is_word, peek_key, say_array, say_bulk, say_integer, say_nil,
     say_syntax, spell_integer, take_integer,
 )
 from tenure._redis.table cimport declare
@@ -56,7 +56,7 @@ cdef void usage(Call* c) noexcept nogil:
     if samples < 0:
         say_syntax(c)
         return
-    item = find_key(c, c.arguments[2])
+    item = peek_key(c, c.arguments[2])
     if item == NULL:
         say_nil(c)
         return

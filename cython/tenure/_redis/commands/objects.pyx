@@ -4,7 +4,7 @@ them, because that is what programs that ask for it know."""
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport (
-    FLAG_READ, GROUP_GENERIC, Call, find_key, parse_integer, say_error, say_integer, say_nil, say_text,
+    FLAG_READ, GROUP_GENERIC, Call, parse_integer, peek_key, say_error, say_integer, say_nil, say_text,
 )
 from tenure._redis.table cimport declare, say_help
 from tenure._store.elements cimport (
@@ -69,7 +69,7 @@ cdef const char* encoding_of(Call* c, const Item* item) noexcept nogil:
 
 
 cdef void encoding(Call* c) noexcept nogil:
-    cdef Item* item = find_key(c, c.arguments[2])
+    cdef Item* item = peek_key(c, c.arguments[2])
     if item == NULL:
         say_nil(c)
     else:
@@ -78,7 +78,7 @@ cdef void encoding(Call* c) noexcept nogil:
 
 cdef void refcount(Call* c) noexcept nogil:
     """A key has its value for itself, as far as anybody can tell."""
-    if find_key(c, c.arguments[2]) == NULL:
+    if peek_key(c, c.arguments[2]) == NULL:
         say_nil(c)
     else:
         say_integer(c, 1)
@@ -86,7 +86,7 @@ cdef void refcount(Call* c) noexcept nogil:
 
 cdef void untracked(Call* c) noexcept nogil:
     """IDLETIME and FREQ: nothing is evicted here, and a read leaves no trace."""
-    if find_key(c, c.arguments[2]) == NULL:
+    if peek_key(c, c.arguments[2]) == NULL:
         say_nil(c)
     else:
         say_error(c, b"ERR How often and when keys are read is not tracked")

@@ -9,8 +9,8 @@ from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, find_key, find_typed, is_word,
-    parse_unsigned, say_array, say_bulk, say_error, say_nil, say_syntax, spell_float, take_integer, type_name,
+    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, find_typed, is_word,
+    parse_unsigned, peek_key, say_array, say_bulk, say_error, say_nil, say_syntax, spell_float, take_integer, type_name,
 )
 from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
 from tenure._redis.encodings.scored cimport member_of, score_of
@@ -77,7 +77,7 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
             break
         if has_ended(c, item):
             rank = tree_rank(c.base, keys_of(c), key)
-            find_key(c, key)                # a unit removes it
+            peek_key(c, key)                # a unit removes it
             if c.undecided or c.full:
                 return False
             cursor_select(&cursor, c.base, keys_of(c), rank)
@@ -120,7 +120,7 @@ cdef void randomkey(Call* c) noexcept nogil:
         if not has_ended(c, item):
             say_bulk(c, item_key(item, BY_KEY))
             return
-        find_key(c, item_key(item, BY_KEY))
+        peek_key(c, item_key(item, BY_KEY))
         if c.undecided or c.full:
             return
         count = tree_count(c.base, keys_of(c))

@@ -20,7 +20,7 @@ from tenure._redis.random cimport random_below
 from tenure._redis.scripting.lua_commands cimport flag_of
 from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter, Script
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, find_text, give_interpreter
-from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count
+from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
 from tenure._redis.table cimport declare, say_help
 from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
 from tenure._store.elements cimport TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_select
@@ -133,12 +133,8 @@ cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexc
     body[0] = <uint32_t>(end - text.bytes)
     flags[0] = SCRIPT_DECLARED
     at = text.bytes
-    while at <= end:
-        word.bytes = at
-        while at < end and at[0] != c" ":
-            at += 1
-        word.size = <uint32_t>(at - word.bytes)
-        at += 1
+    while at < end:
+        word = take_shebang_word(&at, end)
         if first:
             first = False
             if not is_word(word, b"#!lua"):

@@ -7,10 +7,11 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SET, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, say_array, say_bulk, say_error, say_integer, say_nil, say_set, say_syntax,
+    find_typed, is_word, parse_integer, read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_set, say_syntax,
     take_integer,
 )
 from tenure._redis.commands.collections cimport remove_elements, say_elements_count
+from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.random cimport random_below, sample_ranks
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport drop_element, drop_key, put_element
@@ -80,6 +81,16 @@ cdef void smismember(Call* c) noexcept nogil:
         say_integer(c, has(c, item, c.arguments[i]))
 
 
+cdef bint move_member(Call* c, bint in_target) noexcept nogil:
+    """A target that has the member already is left alone, so that WATCH sees no change."""
+    if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[3])):
+        return False
+    announce_changes(c, b"srem")
+    if not in_target and changed(c, put_element(&c.store.head, c.database, c.arguments[2], TYPE_SET, c.arguments[3], NOTHING)):
+        announce_changes(c, b"sadd")
+    return not c.full
+
+
 cdef void smove(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* source = set_of(c, &refused)
@@ -94,9 +105,7 @@ cdef void smove(Call* c) noexcept nogil:
         return
     if not has(c, source, c.arguments[3]):
         say_integer(c, 0)
-    elif source == target or (
-            changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[3]))
-            and changed(c, put_element(&c.store.head, c.database, c.arguments[2], TYPE_SET, c.arguments[3], NOTHING))):
+    elif source == target or move_member(c, has(c, target, c.arguments[3])):
         say_integer(c, 1)
 
 
@@ -202,7 +211,7 @@ cdef bint take_sets(Call* c, uint32_t begin, uint32_t count, Sets* sets) noexcep
     cdef uint32_t i
     memset(sets, 0, sizeof(Sets))
     for i in range(count):
-        item = find_typed(c, c.arguments[begin + i], TYPE_SET, &refused)
+        item = read_typed(c, c.arguments[begin + i], TYPE_SET, &refused)
         if refused:
             sets.items.release()
             return False

@@ -7,8 +7,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, find_key, is_word, parse_float,
-    parse_integer, say_error, say_integer, say_syntax, say_wrong_type, take_integer,
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, is_word, parse_float,
+    parse_integer, read_key, say_error, say_integer, say_syntax, say_wrong_type, take_integer,
 )
 from tenure._redis.encodings.scored cimport (
     Scored, member_of, say_scored, say_scored_header, score_of, sort_scored, store_scored,
@@ -54,7 +54,7 @@ cdef bint take_sets(Call* c, uint32_t begin, uint32_t count, Sources* s) noexcep
     cdef Source one
     cdef uint32_t i
     for i in range(count):
-        one.item = find_key(c, c.arguments[begin + i])
+        one.item = read_key(c, c.arguments[begin + i])
         if one.item != NULL and one.item.type != TYPE_SORTED_SET and one.item.type != TYPE_SET:
             say_wrong_type(c)
             return False

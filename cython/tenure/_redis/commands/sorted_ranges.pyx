@@ -5,7 +5,7 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed, is_word,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed, is_word, read_typed,
     say_error, say_integer, say_syntax, take_integer,
 )
 from tenure._redis.encodings.scored cimport (
@@ -18,6 +18,7 @@ from tenure._store.elements cimport (
     walk_select,
 )
 from tenure._store.node cimport Item, Key
+from tenure._store.tree cimport key_compare
 
 cdef extern from *:
     """
@@ -36,6 +37,9 @@ cdef extern from *:
     }
     """
     bint read_bound(const char* text, size_t size, double* value) noexcept nogil
+
+cdef enum:
+    SCANNED_MEMBERS = 128       # Redis searches a sorted set of up to so many members from one end
 
 cdef enum RangeBy:
     BY_RANK, BY_SCORE, BY_MEMBER
@@ -97,7 +101,7 @@ cdef bint take_range(Call* c, RangeBy by, Key low, Key high, Range* range_) noex
 
 
 cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint behind) noexcept nogil:
-    """Of a set whose members all have one score: for others Redis promises nothing."""
+    """In a set whose members all have one score."""
     cdef Vec[char] bytes
     cdef Element first
     cdef Walk w
@@ -133,6 +137,59 @@ cdef uint64_t rank_of(Call* c, const Item* item, RangeBy by, const Bound* bound,
     return elements_below(c.base, item, key)
 
 
+cdef inline Element element_at(Call* c, const Item* item, uint64_t rank) noexcept nogil:
+    cdef Element element
+    cdef Walk w
+    walk_select(&w, c.base, item, rank)
+    walk_element(&w, &element)
+    return element
+
+
+cdef bint has_one_score(Call* c, const Item* item) noexcept nogil:
+    cdef Element first = element_at(c, item, 0), last = element_at(c, item, elements_count(c.base, item) - 1)
+    return score_of(&first) == score_of(&last)
+
+
+cdef bint precedes(Call* c, const Item* item, uint64_t rank, const Range* range_, bint high) noexcept nogil:
+    """Whether the member at `rank` sorts before the beginning of the range, or with `high` before its end."""
+    cdef const Bound* bound = &range_.high if high else &range_.low
+    cdef Element element = element_at(c, item, rank)
+    cdef int order = -bound.beyond if bound.beyond else key_compare(member_of(&element), bound.member)
+    return order < 0 or (order == 0 and bound.exclusive != high)
+
+
+cdef uint64_t find_edge(Call* c, const Item* item, Ranks within, const Range* range_, bint high, bint reversed) noexcept nogil:
+    """The rank at which `precedes` turns false. A small set is scanned in the command's direction, a large one bisected."""
+    cdef bint scans = elements_count(c.base, item) <= SCANNED_MEMBERS
+    cdef uint64_t rank
+    while within.begin < within.end:
+        if scans:
+            rank = within.end - 1 if reversed else within.begin
+        else:
+            rank = (within.begin + within.end) // 2
+        if precedes(c, item, rank, range_, high):
+            within.begin = rank + 1
+        else:
+            within.end = rank
+    return within.begin
+
+
+cdef Ranks ranks_across_scores(Call* c, const Item* item, const Range* range_, bint reversed) noexcept nogil:
+    """BYLEX where scores differ. Like Redis, this searches as if the members were in lexical order."""
+    cdef Ranks ranks
+    ranks.begin = 0
+    ranks.end = elements_count(c.base, item)
+    if precedes(c, item, ranks.end - 1, range_, False) or not precedes(c, item, 0, range_, True):
+        ranks.end = 0
+    elif reversed:
+        ranks.end = find_edge(c, item, ranks, range_, True, True)
+        ranks.begin = find_edge(c, item, ranks, range_, False, True)
+    else:
+        ranks.begin = find_edge(c, item, ranks, range_, False, False)
+        ranks.end = find_edge(c, item, ranks, range_, True, False)
+    return ranks
+
+
 cdef Ranks ranks_in(Call* c, const Item* item, const Range* range_, bint reversed) noexcept nogil:
     cdef Ranks ranks
     cdef int64_t first, last, count
@@ -144,6 +201,8 @@ cdef Ranks ranks_in(Call* c, const Item* item, const Range* range_, bint reverse
         last = max(min(last, count - 1), first - 1)
         ranks.begin = <uint64_t>(count - 1 - last if reversed else first)
         ranks.end = <uint64_t>(count - first if reversed else last + 1)
+    elif range_.by == BY_MEMBER and not has_one_score(c, item):
+        ranks = ranks_across_scores(c, item, range_, reversed)
     else:
         ranks.begin = rank_of(c, item, range_.by, &range_.low, range_.low.exclusive)
         ranks.end = max(ranks.begin, rank_of(c, item, range_.by, &range_.high, not range_.high.exclusive))
@@ -264,7 +323,7 @@ cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) 
     swapped = o.reversed and o.by != BY_RANK
     if not take_range(c, o.by, c.arguments[source + 1 + swapped], c.arguments[source + 2 - swapped], &range_):
         return
-    item = find_typed(c, c.arguments[source], TYPE_SORTED_SET, &refused)
+    item = read_typed(c, c.arguments[source], TYPE_SORTED_SET, &refused)
     if refused:
         return
     ranks.begin = ranks.end = 0

@@ -5,6 +5,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
+from tenure._redis.blocked cimport still_lacks
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed,
     is_word, parse_integer, say_array, say_bulk, say_error, say_float, say_integer, say_nil, say_nil_array, say_syntax,
@@ -12,6 +13,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.collections cimport remove_elements, say_elements_count, say_random_elements
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
+from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport drop_element
 from tenure._store.elements cimport (
@@ -109,6 +111,8 @@ cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexce
         if outcome >= NO_NUMBER:
             break
         counted += outcome == ADDED or (how.changes and outcome == UPDATED)
+    if how.increments:
+        announce_changes(c, b"zincr")
     if outcome == NO_NUMBER:
         say_error(c, b"ERR resulting score is not a number (NaN)")
     elif not how.increments:
@@ -302,6 +306,8 @@ cdef void zmpop(Call* c) noexcept nogil:
         counted = True
         i += 2
     for i in range(2, word):
+        if still_lacks(c, c.arguments[i], TYPE_SORTED_SET):
+            continue
         item = find_typed(c, c.arguments[i], TYPE_SORTED_SET, &refused)
         if refused:
             return
@@ -309,6 +315,7 @@ cdef void zmpop(Call* c) noexcept nogil:
             say_array(c, 2)
             say_bulk(c, c.arguments[i])
             pop_pairs(c, c.arguments[i], item, highest, <uint64_t>count)
+            announce_changes(c, b"zpopmax" if highest else b"zpopmin")
             return
     say_nil_array(c)
 

@@ -9,7 +9,7 @@ from libc.string cimport memchr, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, find_key, is_word, parse_float,
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, is_word, parse_float, read_key,
     say_array, say_bulk, say_error, say_nil, say_syntax, say_wrong_type, take_integer,
 )
 from tenure._redis.commands.lists cimport store_list
@@ -132,7 +132,7 @@ cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
     memcpy(name.data + before.size + element.size, behind.bytes, behind.size)
     key.bytes = name.data
     key.size = before.size + element.size + behind.size
-    key = value_of(c, find_key(c, key), in_hash, field)
+    key = value_of(c, read_key(c, key), in_hash, field)
     name.release()
     return key
 
@@ -239,7 +239,7 @@ cdef void run(Call* c, bint stores) noexcept nogil:
     memset(&results, 0, sizeof(results))
     memset(&o, 0, sizeof(o))
     if take_options(c, stores, &o):
-        item = find_key(c, c.arguments[1])
+        item = read_key(c, c.arguments[1])
         if item != NULL and item.type != TYPE_LIST and item.type != TYPE_SET and item.type != TYPE_SORTED_SET:
             say_wrong_type(c)
         elif not gather(c, item, &all):

@@ -111,7 +111,11 @@ cdef void setid(Call* c) noexcept nogil:
     cdef Making making
     cdef Group group
     cdef Stream s
-    if not take_making(c, False, &making) or not open_group(c, &s, &group) or not take_start(c, &s, &group.last):
+    if not take_making(c, False, &making) or not open_group(c, &s, &group):
+        return
+    if is_word(c.arguments[4], b"-") or is_word(c.arguments[4], b"+"):      # CREATE refuses these two
+        take_bound(c, c.arguments[4], True, &group.last)
+    elif not take_start(c, &s, &group.last):
         return
     group.read = making.read
     if group_put(&s, c.arguments[3], &group):

@@ -5,10 +5,10 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.blocked cimport noted, wait_for
+from tenure._redis.blocked cimport noted, still_lacks, wait_for
 from tenure._redis.call cimport (
-    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, is_word, parse_integer,
-    say_array, say_array_around, say_bulk, say_error, say_map_around, say_nil_array, say_syntax, take_integer,
+    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, is_word, parse_integer, say_array,
+    say_array_around, say_bulk, say_error, say_map_around, say_nil_array, say_syntax, take_integer,
 )
 from tenure._redis.commands.stream_progress cimport count_read
 from tenure._redis.encodings.stream_records cimport (
@@ -18,7 +18,7 @@ from tenure._redis.encodings.stream_records cimport (
     stream_open, take_id,
 )
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport Element, Walk, walk_next
+from tenure._store.elements cimport TYPE_STREAM, Element, Walk, walk_next
 from tenure._store.node cimport Key
 
 cdef struct Reading:
@@ -261,6 +261,8 @@ cdef bint read_for_group(Call* c, const Reading* r, const Place* place, Key key,
 cdef void read_stream(Call* c, const Reading* r, const Place* place, Key key, uint64_t* served) noexcept nogil:
     cdef Id first = place.behind
     cdef Stream s
+    if still_lacks(c, key, TYPE_STREAM):
+        return
     stream_open(&s, c, key)
     if has_more(&s, place.behind):
         served[0] += 1
@@ -295,12 +297,26 @@ cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nog
         say_array_around(c, begin, served)
 
 
+cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
+    """Checks a key of an XREADGROUP that was blocked. False: the reply says what is gone."""
+    cdef Group group
+    cdef Stream s
+    if still_lacks(c, key, TYPE_STREAM):
+        say_error(c, b"UNBLOCKED the stream key no longer exists")
+        return False
+    stream_open(&s, c, key)
+    if not group_find(&s, r.group, &group):
+        say_error(c, b"NOGROUP the consumer group this client was blocked on no longer exists")
+        return False
+    return True
+
+
 cdef void run(Call* c, bint by_group) noexcept nogil:
     cdef Vec[Place] places
     cdef Reading r
     cdef Place place
     cdef uint32_t i
-    cdef Key note
+    cdef Key note = noted(c)
     cdef bint taken
     if not take_reading(c, by_group, &r):
         return
@@ -308,11 +324,13 @@ cdef void run(Call* c, bint by_group) noexcept nogil:
     taken = places.reserve(r.streams)
     c.lost = c.full = not taken
     for i in range(r.streams):
-        taken = taken and take_place(c, &r, i, &place) and places.push(place)
+        if note.size:       # it was blocked: `$` keeps the meaning that it had then
+            memcpy(&place, note.bytes + i * sizeof(Place), sizeof(Place))
+            taken = taken and (not by_group or group_remains(c, &r, c.arguments[r.keys + i]))
+        else:
+            taken = taken and take_place(c, &r, i, &place)
+        taken = taken and places.push(place)
     if taken:
-        note = noted(c)
-        if note.size == places.size * sizeof(Place):
-            memcpy(places.data, note.bytes, note.size)
         read(c, &r, &places)
     places.release()
 

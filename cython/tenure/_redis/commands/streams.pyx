@@ -13,6 +13,7 @@ from tenure._redis.encodings.stream_records cimport (
     id_compare, id_in, id_is_zero, id_of, id_step, kind_key, parse_id, record_at, record_drop, record_find, records_below,
     say_entry, say_id, stream_open, take_bound, take_id,
 )
+from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport Element, Walk, walk_back, walk_next, walk_select
 from tenure._store.node cimport Key
@@ -209,7 +210,9 @@ cdef void xadd(Call* c) noexcept nogil:
     s.head.last = id
     s.head.added += 1
     if head_put(&s) and entry_put(&s, id, c.arguments + at + 1, c.count - at - 1):
+        announce_changes(c, b"xadd")
         trimmed(&s, &a.trim)
+        announce_changes(c, b"xtrim")
         say_id(c, id)
 
 

@@ -5,14 +5,16 @@ from libc.string cimport memset
 
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, changed, find_key, find_typed, is_word,
-    parse_integer, say_array, say_bulk, say_error, say_integer, say_nil, say_not_an_integer, say_ok, say_syntax,
-    say_wrong_arity, spell_integer, string_of, take_integer,
+    parse_integer, peek_key, read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_not_an_integer, say_ok,
+    say_syntax, say_wrong_arity, spell_integer, string_of, take_integer,
 )
-from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, ExpiryWord, expiry_word, take_end
+from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, ExpiryWord, expire_at, expiry_word, take_end
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
+from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport NEVER, drop_key, end_of, put_string, set_end, splice_string
 from tenure._store.elements cimport TYPE_STRING
+from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_STRING
 from tenure._store.node cimport Item, Key
 from tenure._store.tree cimport keys_equal
 
@@ -20,7 +22,7 @@ from tenure._store.tree cimport keys_equal
 cdef bint get_typed(Call* c, Key key) noexcept nogil:
     """Replies with a string, or nil; False: the reply is an error."""
     cdef bint refused
-    cdef Item* item = find_typed(c, key, TYPE_STRING, &refused)
+    cdef Item* item = read_typed(c, key, TYPE_STRING, &refused)
     if refused:
         return False
     if item == NULL:
@@ -83,7 +85,7 @@ cdef void set_(Call* c) noexcept nogil:
     cdef Item* item
     if not take_options(c, 3, True, &o) or (o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
         return
-    item = find_typed(c, c.arguments[1], TYPE_STRING, &refused) if o.get or o.equal_at else find_key(c, c.arguments[1])
+    item = read_typed(c, c.arguments[1], TYPE_STRING, &refused) if o.get or o.equal_at else peek_key(c, c.arguments[1])
     if refused:
         return
     if o.get and item != NULL:
@@ -97,7 +99,11 @@ cdef void set_(Call* c) noexcept nogil:
         return
     if o.keep and item != NULL:
         end_ms = end_of(item)
-    if changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_ms, c.arguments[2])) and not o.get:
+    if not changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_ms, c.arguments[2])):
+        return
+    if o.keep and item != NULL:
+        announce(c, NOTIFY_STRING, b"set", c.database, c.arguments[1])      # without `expire`
+    if not o.get:
         say_ok(c)
 
 
@@ -140,7 +146,7 @@ cdef void getex(Call* c) noexcept nogil:
     cdef Item* item
     if not take_options(c, 2, False, &o):
         return
-    item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
+    item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if refused:
         return
     if item == NULL:
@@ -149,8 +155,11 @@ cdef void getex(Call* c) noexcept nogil:
     if o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms):
         return
     say_bulk(c, string_of(c, item))
-    if o.persist or o.ends != EXPIRY_NONE:
-        changed(c, set_end(&c.store.head, c.database, c.arguments[1], end_ms))
+    if o.ends == EXPIRY_NONE:
+        if o.persist and end_of(item) != NEVER and changed(c, set_end(&c.store.head, c.database, c.arguments[1], NEVER)):
+            announce(c, NOTIFY_GENERIC, b"persist", c.database, c.arguments[1])
+    else:
+        expire_at(c, c.arguments[1], end_ms)
 
 
 cdef void mget(Call* c) noexcept nogil:

@@ -6,9 +6,11 @@ from libc.string cimport memchr, memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport changed, find_key, find_typed, parse_unsigned, say_array, say_bulk, say_error
+from tenure._redis.keyspace_events cimport announce
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_element, put_element
 from tenure._store.elements cimport TYPE_STREAM, element_find, elements_below, walk_element, walk_seek, walk_select
+from tenure._store.keyspace_events cimport NOTIFY_STREAM
 
 
 # ---------------------------------------------------------------------------------------------------------------- ids
@@ -423,6 +425,7 @@ cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consu
         group.consumers += 1
         if not group_put(s, group_name, group):
             return False
+        announce(s.call, NOTIFY_STREAM, b"xgroup-createconsumer", s.call.database, s.key)
     consumer.seen_ms = s.call.now_ms
     return consumer_put(s, group, name, consumer)
 

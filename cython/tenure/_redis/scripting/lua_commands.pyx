@@ -18,7 +18,7 @@ from tenure._redis.call cimport (
     is_word, parse_integer, say_array, say_bulk, say_error, say_no_room, say_ok, say_simple, spell_integer,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
-from tenure._redis.keyspace_events cimport tell_changes
+from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.scripting.lua cimport (
     LUA_COUNT_HOOK, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
 )
@@ -271,9 +271,13 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
         i.scripts.data[i.script].writes = True
         return leave(L, i, OUTCOME_UNDECIDED)
     i.wrote = i.wrote or command.flags & FLAG_WRITE
+    c.found = c.absent = 0
     command.run(c)
+    if c.store == NULL:
+        i.call.found += c.found
+        i.call.absent += c.absent
     if c.store != NULL and c.store.head.changed.size:
-        tell_changes(c)
+        announce_command(c)
     if c.undecided:
         return leave(L, i, OUTCOME_UNDECIDED)
     if c.full and (c.store.head.too_large <= WHOLE_UNIT or command.flags & FLAG_MANY):

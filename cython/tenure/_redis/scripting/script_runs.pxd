@@ -21,3 +21,5 @@ cdef void kill_script(Call* c, bint of_library) noexcept nogil
 cdef int64_t busy_after_ms() noexcept nogil
 # How many of the arguments behind the third are keys. False: the reply says what is wrong with that.
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil
+# Takes the next word of a shebang line, and moves `at` past the white space behind it.
+cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil

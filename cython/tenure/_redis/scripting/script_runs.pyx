@@ -215,6 +215,21 @@ cdef void run_script(
     go_on(c, i)
 
 
+cdef inline bint is_blank(char letter) noexcept nogil:
+    return letter == c" " or letter == c"\t" or letter == c"\r"
+
+
+cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil:
+    cdef Key word
+    word.bytes = at[0]
+    while at[0] < end and not is_blank(at[0][0]):
+        at[0] += 1
+    word.size = <uint32_t>(at[0] - word.bytes)
+    while at[0] < end and is_blank(at[0][0]):
+        at[0] += 1
+    return word
+
+
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil:
     cdef int64_t value
     if not parse_integer(c.arguments[2], &value):
