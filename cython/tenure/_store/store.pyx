@@ -148,7 +148,8 @@ cdef void tell_keys_and_messages(const Listener* listener, const char* entry, ui
     cdef Reader r = reader_of(entry + 1, size - 1)
     cdef Change c
     cdef Key none, last
-    none.bytes, none.size = NULL, 0
+    none.bytes = NULL
+    none.size = 0
     last = none
     c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end and not r.bad:

@@ -127,3 +127,14 @@ def test_nothing_is_told_where_nobody_asked(shared: Cluster) -> None:
         assert [one[3] for one in heard(subscriber, 1)] == [b"end"]
         with pytest.raises(redis.ResponseError, match="Invalid event class"):
             client.config_set("notify-keyspace-events", "?")
+
+
+@pytest.mark.parametrize("mode", ["OFF", "SKIP"])
+def test_a_client_without_replies_still_gets_confirmations(shared: Cluster, redis_server: int, mode: str) -> None:
+    received = []
+    for port in (shared.leader().port, redis_server):
+        with Wire(port) as wire:
+            wire.call("HELLO", 3)
+            wire.pipeline(f"CLIENT REPLY {mode}; SUBSCRIBE a b; PING; UNSUBSCRIBE a; CLIENT REPLY ON; ECHO end")
+            received.append(wire.until(b"end"))
+    assert received[0] == received[1]

@@ -109,6 +109,23 @@ def test_redis_py_finds_the_leader_and_follows_it(trio: Cluster) -> None:
     wait_until(lambda: old.port not in [port for _, port in sentinel.discover_slaves("mymaster")])
 
 
+def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_threads: int) -> None:
+    with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=60 * 10**9) as made:
+        assert by_name(made.members[1].port) in [place(member) for member in made.members.values()]
+        old, asked = made.leader(), made.follower()
+        old.close()
+        answers = []
+        wait_until(lambda: answers.append(by_name(asked.port)) or answers[-1] != place(old))
+        assert answers[-1] in [place(member) for member in made.members.values()]
+
+
+def test_the_wait_for_an_election_has_the_time_limit_of_a_command(tmp_path: Path, io_threads: int) -> None:
+    with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=50_000_000) as made:
+        made.close()
+        made.members[1] = made.start(1)
+        assert by_name(made.members[1].port) is None
+
+
 def test_without_a_majority_nobody_is_named(trio: Cluster) -> None:
     last, *others = trio.members.values()
     everybody_knows(trio, trio.leader())

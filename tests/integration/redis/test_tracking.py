@@ -12,7 +12,7 @@ from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 
 from .cluster import wait_until
-from .wire import Error, Status, Wire
+from .wire import Status, Wire, parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,7 +29,7 @@ def member(request: pytest.FixtureRequest, shared: Cluster) -> Member:
 @pytest.fixture
 def tracked(member: Member) -> Iterator[Wire]:
     with Wire(member.port) as wire:
-        wire.call("FLUSHALL")
+        wire.run("FLUSHALL; DBSIZE")  # the read waits until this member has applied the flush
         wire.call("HELLO", 3)
         assert wire.call("CLIENT", "TRACKING", "ON") == Status(b"OK")
         yield wire
@@ -46,8 +46,7 @@ def test_who_has_read_a_key_hears_once_that_it_changes(tracked: Wire, shared: Cl
     with redis.Redis(port=shared.leader().port) as other:
         assert tracked.call("GET", "a") is None
         other.mset({"a": 1, "b": 1})
-        # None: a member without a lease asked the leader, whose reads nobody notes here, and said so at once
-        assert told(tracked) in ({b"a"}, None)
+        assert told(tracked) == {b"a"}
         other.set("a", 2)
         assert tracked.call("GET", "b") == b"1"
 
@@ -76,12 +75,91 @@ def test_it_ends_when_the_client_says_so(tracked: Wire, shared: Cluster) -> None
     assert tracked.call("PING") == Status(b"PONG")
 
 
-def test_what_is_not_supported_is_refused(member: Member) -> None:
+OPTIONS = """
+    CACHING yes; TRACKING perhaps; TRACKING on what; TRACKING on PREFIX a; TRACKING on BCAST OPTIN;
+    TRACKING on OPTIN OPTOUT; TRACKING on REDIRECT 999999999; TRACKING on REDIRECT x; TRACKING on REDIRECT;
+    TRACKING on OPTIN NOLOOP; CACHING no; CACHING what; CACHING; CACHING yes; TRACKING on OPTOUT; TRACKING on BCAST;
+    TRACKING off; TRACKING on OPTOUT; CACHING yes; CACHING no; TRACKING off;
+    TRACKING on BCAST PREFIX ab PREFIX b PREFIX a;
+    TRACKING on BCAST PREFIX c PREFIX ab; TRACKING on BCAST PREFIX b; TRACKING on BCAST PREFIX abc; TRACKING on;
+    TRACKING off; TRACKING on BCAST"""
+
+
+def test_options_are_checked_and_shown_as_by_redis(shared: Cluster, redis_server: int) -> None:
+    with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
+        for words in parse(OPTIONS):
+            commands = f"CLIENT {' '.join(words)}; CLIENT TRACKINGINFO; CLIENT GETREDIR"
+            assert ours.run(commands) == theirs.run(commands), words
+
+
+def invalidated(port: int, options: str, commands: str, changes: str) -> list[bytes]:
+    """The keys that a client is told of, when it sends `commands` and then another client makes `changes`."""
+    with Wire(port) as client, Wire(port) as other:
+        client.run("FLUSHALL; HELLO 3; SUBSCRIBE end; PUBLISH end ''")
+        client.reply()  # with both the message and the reply here, the flush has been reported
+        client.pipeline(f"CLIENT TRACKING ON {options}; {commands}; ECHO sent")
+        received = client.until(b"sent")
+        other.run(f"{changes}; PUBLISH end ''")
+        received += client.until([b"message", b"end", b""])
+        client.pipeline("ECHO done")
+        received += client.until(b"done")
+    return sorted(key for one in received if isinstance(one, list) and one[:1] == [b"invalidate"] for key in one[1])
+
+
+@pytest.mark.parametrize(
+    ("options", "commands", "changes", "keys"),
+    [
+        ("", "SET x 1; GET a; MULTI; GET b; EXEC; ZUNION 1 c", "MSET a 1 b 1 c 1 x 2", "a b c"),
+        ("", "MULTI; GET a; DISCARD; EVAL \"redis.call('GET', KEYS[1])\" 1 b", "MSET a 1 b 1", "b"),
+        ("OPTIN", "GET a; CLIENT CACHING YES; GET b; GET c", "MSET a 1 b 1 c 1", "b"),
+        ("OPTIN", "CLIENT CACHING YES; MULTI; PTTL a; GET b; EXEC; GET c", "MSET a 1 b 1 c 1", "a b"),
+        ("OPTOUT", "GET a; CLIENT CACHING NO; GET b; GET c", "MSET a 1 b 1 c 1", "a c"),
+        ("BCAST", "SET a 1", "HSET b f 1 g 2; COPY b c", "a b c"),
+        ("BCAST PREFIX b: PREFIX a:", "GET c", "MSET a 1 a:1 1 b 1 b:2 1 c 1", "a:1 b:2"),
+        ("NOLOOP", "MGET a b c; SET a 1; MULTI; INCR b; EXEC; DEL c", "SET c 1", "c"),
+        ("BCAST NOLOOP", "MSET a 1 b 1", "SET a 2; SET c 1", "a c"),
+    ],
+)
+def test_invalidations_are_those_of_redis(
+    member: Member, redis_server: int, options: str, commands: str, changes: str, keys: str
+) -> None:
+    for port in (redis_server, member.port):
+        assert invalidated(port, options, commands, changes) == keys.encode().split()
+
+
+def test_noloop_changes_no_reply(member: Member, redis_server: int) -> None:
+    commands = """
+        FLUSHALL; CLIENT TRACKING ON NOLOOP; RPUSH l a b c; LMPOP 1 l LEFT COUNT 2; INCR l; BLPOP l 1; LPOP l 1;
+        MULTI; SET a 1; PING; GET a; EXEC; WATCH a; DEL a; MULTI; SET a 2; EXEC"""
+    with Wire(member.port) as ours, Wire(redis_server) as theirs:
+        assert ours.run(commands) == theirs.run(commands)
+
+
+def test_an_invalidation_follows_the_reply_that_it_outdates(member: Member) -> None:
     with Wire(member.port) as wire:
-        assert isinstance(wire.call("CLIENT", "TRACKING", "ON"), Error)  # RESP2 has no way to tell
-        wire.call("HELLO", 3)
-        assert isinstance(wire.call("CLIENT", "TRACKING", "ON", "BCAST"), Error)
-        assert isinstance(wire.call("CLIENT", "TRACKING", "perhaps"), Error)
+        wire.run("DEL outdated; HELLO 3; CLIENT TRACKING ON")
+        wire.pipeline("MULTI; GET outdated; INCR outdated; EXEC")
+        assert [None, 1] in wire.until([b"invalidate", [b"outdated"]])
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_invalidations_are_redirected(member: Member, redis_server: int, protocol: int) -> None:
+    """Two clients that connect in a row are served by different threads, if there are any."""
+    head = [b"invalidate"] if protocol == 3 else [b"message", b"__redis__:invalidate"]
+    for port in (redis_server, member.port):
+        with Wire(port) as client, Wire(port) as other:
+            with Wire(port) as target:
+                id = target.run(f"HELLO {protocol}; CLIENT ID; SUBSCRIBE __redis__:invalidate")[1]
+                for wire in (client, other):
+                    wire.run(f"CLIENT TRACKING ON REDIRECT {id}; GET a; SET a 1")
+                    assert target.reply() == [*head, [b"a"]]
+                other.run("CLIENT TRACKING OFF; FLUSHALL")
+                assert target.reply() == [*head, None]
+            wait_until(lambda id=id, other=other: other.call("CLIENT", "LIST", "ID", id) == b"")
+            client.run("HELLO 3; GET a")
+            other.call("SET", "a", 2)
+            assert client.reply() == [b"tracking-redir-broken", id]
+            assert " flags=tR " in str(client.call("CLIENT", "INFO"))
 
 
 def test_the_cache_of_a_client_library_ends_up_with_what_is_true(

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from .peers import lacking
-from .wire import Error, Status, Wire, encode
+from .wire import Error, Status, Wire, encode, parse
 
 if TYPE_CHECKING:
     from .cluster import Cluster
@@ -30,6 +30,14 @@ CONVERSATIONS = [
     [("SELECT", 3), ("SET", "a", 1), ("SELECT", 0), ("GET", "a"), ("MOVE", "a", 3), ("SWAPDB", 0, 3), ("GET", "a")],
     [("MULTI",), ("BLPOP", "none", 0), ("BLMOVE", "none", "b", "LEFT", "LEFT", 0), ("EXEC",)],
     [("MULTI",), ("EXEC",), ("SELECT", 15), ("FLUSHDB",), ("SELECT", 16), ("SELECT", -1), ("SELECT", 0)],
+    parse("SET a 1; MULTI; SELECT 3; CLIENT SETNAME x; SUBSCRIBE c; DISCARD; GET a; CLIENT GETNAME"),
+    parse("WATCH a; SET a 1; MULTI; SELECT 3; PSUBSCRIBE c; EXEC; GET a"),
+    parse("MULTI; SUBSCRIBE c; HSET h f v; HGETALL h; UNSUBSCRIBE c; UNWATCH; PSUBSCRIBE d; EXEC; PING; HLEN h"),
+    parse("MULTI; SELECT 2; SELECT 99; SET a 1; EXEC; GET a; MULTI; SAVE; EXEC"),
+    parse(
+        "MULTI; CONFIG SET notify-keyspace-events ''; CONFIG SET timeout 0; CONFIG SET notify-keyspace-events ?; EXEC"
+    ),
+    parse("SADD s a; SADD t a; WATCH t; SMOVE s t a; SADD t a; SREM t b; COPY t u; PERSIST t; MULTI; EXEC"),
 ]
 
 
@@ -126,3 +134,17 @@ def test_a_refused_database_leaves_the_client_where_it_was(shared: Cluster) -> N
     assert done.stdout == "OK\n"
     with Wire(shared.leader().port) as wire:
         assert wire.call("GET", "here") == b"1"
+
+
+def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Cluster) -> None:
+    for member in (shared.leader(), shared.follower()):
+        with Wire(member.port) as wire:
+            wire.run("MULTI; SUBSCRIBE news; PSUBSCRIBE n*; PUBLISH other 0; PUBLISH news 1; EXEC")
+            assert wire.reply() == [b"message", b"news", b"1"]
+            assert wire.reply() == [b"pmessage", b"n*", b"news", b"1"]
+            assert wire.call("PING") == [b"pong", b""]
+
+
+def test_a_pause_of_writes_lets_a_transaction_pass_that_only_reads(shared: Cluster) -> None:
+    with Wire(shared.leader().port) as wire:
+        assert wire.run("CLIENT PAUSE 60000 WRITE; MULTI; GET unset; EXEC; CLIENT UNPAUSE")[3] == [None]

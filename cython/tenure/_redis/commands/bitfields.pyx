@@ -6,7 +6,7 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
-    peek_key, say_array, say_error, say_integer, say_nil, say_syntax, string_of, take_integer,
+    peek_key, read_typed, say_array, say_error, say_integer, say_nil, say_syntax, string_of, take_integer,
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
@@ -195,7 +195,7 @@ cdef bint make_room(Call* c, const Vec[Field]* fields, const Item* item) noexcep
 
 
 cdef void run(Call* c, bint only_reads) noexcept nogil:
-    cdef bint refused
+    cdef bint refused, writes = False
     cdef Vec[Field] fields
     cdef Item* item
     cdef uint64_t i
@@ -204,11 +204,15 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
         fields.release()
         return
     for i in range(fields.size):
-        if only_reads and fields.data[i].action != GET:
-            say_error(c, b"ERR BITFIELD_RO only supports the GET subcommand")
-            fields.release()
-            return
-    item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
+        writes = writes or fields.data[i].action != GET
+    if only_reads and writes:
+        say_error(c, b"ERR BITFIELD_RO only supports the GET subcommand")
+        fields.release()
+        return
+    if writes:
+        item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
+    else:
+        item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if not refused and make_room(c, &fields, item):
         say_array(c, fields.size)
         for i in range(fields.size):

@@ -11,10 +11,10 @@ from tenure._redis.call cimport (
     time_of_date,
 )
 from tenure._redis.encodings.stream_records cimport (
-    CONSUMER_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream,
-    consumer_drop, consumer_find, consumer_key, consumer_seen, entry_key, group_drop, group_find, group_key, group_put,
-    head_put, held_key, id_compare, id_in, id_of, name_in, parse_id, pending_drop, pending_find, pending_key, pending_put,
-    record_at, record_find, records_below, records_count, records_seek, say_entry, say_id, stream_open, take_bound, take_id,
+    CONSUMER_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_drop,
+    consumer_find, consumer_key, consumer_seen, entry_key, group_drop, group_find, group_key, group_put, head_put, held_key,
+    id_compare, id_in, id_of, name_in, parse_id, pending_drop, pending_find, pending_key, pending_put, record_at, record_find,
+    records_below, records_count, records_seek, say_entry, say_id, stream_open, stream_read, take_bound, take_id,
 )
 from tenure._redis.table cimport declare, say_help
 from tenure._store.elements cimport Element, Walk, walk_element, walk_next, walk_select
@@ -172,7 +172,7 @@ cdef void xack(Call* c) noexcept nogil:
     cdef uint32_t i
     cdef Stream s
     cdef Id id
-    if not stream_open(&s, c, c.arguments[1]):
+    if not stream_read(&s, c, c.arguments[1]):
         return
     if not group_find(&s, c.arguments[2], &group):
         say_integer(c, 0)
@@ -189,7 +189,7 @@ cdef void xack(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- pending
 
 cdef bint open_pending(Call* c, Stream* s, Group* group) noexcept nogil:
-    if not stream_open(s, c, c.arguments[1]):
+    if not stream_read(s, c, c.arguments[1]):
         return False
     if group_find(s, c.arguments[2], group):
         return True

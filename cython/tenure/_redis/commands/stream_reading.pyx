@@ -12,10 +12,10 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.stream_progress cimport count_read
 from tenure._redis.encodings.stream_records cimport (
-    ENTRY_RECORD, HELD_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_key, consumer_seen,
-    entries_between, entry_at_end, entry_key, group_find, group_put, held_key, id_compare, id_in, id_of, id_step, kind_key,
-    pending_find, pending_put, record_at, record_find, records_below, records_count, records_seek, say_entry, say_id,
-    stream_open, take_id,
+    ENTRY_RECORD, HELD_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_key, consumer_seen, entries_between,
+    entry_at_end, entry_key, group_find, group_put, held_key, id_compare, id_in, id_of, id_step, kind_key, pending_find,
+    pending_put, record_at, record_find, records_below, records_count, records_seek, say_entry, say_id, stream_open,
+    stream_read, take_id,
 )
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport TYPE_STREAM, Element, Walk, walk_next
@@ -129,7 +129,7 @@ cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexce
     cdef Group group
     cdef Stream s
     memset(place, 0, sizeof(Place))
-    if not stream_open(&s, c, c.arguments[r.keys + i]):
+    if not stream_read(&s, c, c.arguments[r.keys + i]):
         return False
     if r.by_group and not group_find(&s, r.group, &group):
         say_no_group(c, s.key, r.group)

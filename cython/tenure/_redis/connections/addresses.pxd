@@ -41,3 +41,4 @@ cdef bint places_equal(Blob* one, Blob* other) noexcept nogil
 cdef const Places* places_in(Blob* table) noexcept nogil        # null for null
 cdef const Place* places_of(const Places* table) noexcept nogil
 cdef const Place* places_leader(const Places* table) noexcept nogil     # null: nobody leads, or nobody knows where it is
+cdef bint is_connected(const Member* m, uint64_t id) noexcept nogil        # the loop

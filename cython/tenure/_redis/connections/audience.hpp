@@ -126,6 +126,8 @@ struct Audience {
 
 inline Audience* audience_new() noexcept { return new (std::nothrow) Audience{}; }
 inline void audience_free(Audience* a) noexcept { delete a; }
+inline std::atomic<uint32_t>* audience_news(Audience* a) noexcept { return &a->news; }
+inline std::atomic<uint32_t>* audience_trackers(Audience* a) noexcept { return &a->trackers; }
 
 inline bool audience_set(
     Audience* a, uint64_t member, uint32_t kind, const char* name, size_t size, uint32_t count) noexcept {
@@ -144,16 +146,17 @@ inline bool audience_set(
 
 inline bool audience_change(
     Audience* a, uint64_t own, uint32_t kind, const char* name, size_t size, int32_t change) noexcept {
-    uint32_t count = 0;
     try {
+        // one lock for reading and writing the count: clients of several threads subscribe to the same channel
         const std::lock_guard<std::mutex> held(a->lock);
-        const auto found = a->names[kind].find(std::string(name, size));
-        if (found != a->names[kind].end() && found->second.count(own)) count = found->second[own];
-        a->changed.emplace(kind, std::string(name, size));
+        const std::string key(name, size);
+        a->changed.emplace(kind, key);
+        auto& members = a->names[kind][key];
+        if ((members[own] += static_cast<uint32_t>(change)) == 0) members.erase(own);
+        if (members.empty()) a->names[kind].erase(key);
     } catch (const std::bad_alloc&) {
         return false;
     }
-    if (!audience_set(a, own, kind, name, size, count + static_cast<uint32_t>(change))) return false;
     // release: who sees it finds what has changed
     a->news.fetch_add(1, std::memory_order_release);
     return true;

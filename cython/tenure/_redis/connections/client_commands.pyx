@@ -4,19 +4,18 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset, strlen
 
 from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.posix cimport EPOLLIN, EPOLLOUT
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport (
-    reply_array, reply_bulk, reply_integer, reply_map, reply_nil, reply_raw, reply_simple, reply_text, resp_integer,
-)
+from tenure._net.resp cimport reply_bulk, reply_integer, reply_nil, reply_raw, reply_simple, reply_text, resp_integer
 from tenure._net.socket cimport SHUT_RDWR, shutdown
-from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN
+from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.pauses cimport pause, unpause
 from tenure._redis.connections.replies cimport op_abandon, op_errand, op_new
-from tenure._redis.connections.say cimport bulk_text, error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
-from tenure._redis.connections.tracking cimport track
+from tenure._redis.connections.say cimport error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
+from tenure._redis.connections.tracking cimport choose_caching, track, tracking_info
 from tenure._redis.connections.types cimport (
     ERRAND_KILL, ERRAND_LIST, ERRAND_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_ERRAND,
-    UNBLOCK_ERROR, UNBLOCK_TIMEOUT,
+    TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT,
 )
 
 
@@ -51,12 +50,34 @@ cdef uint32_t subscriptions_to(const Client* c, uint32_t kind) noexcept nogil:
     return count
 
 
-cdef const char* flags_of(const Client* c) noexcept nogil:
-    if c.blocked:
-        return b"b"
-    if c.transaction.open:
-        return b"x"
-    return b"P" if c.subscriptions.size else b"N"
+cdef bint put_flags(Vec[char]* out, const Client* c) noexcept nogil:
+    cdef size_t begin = out.size
+    return (
+        (not c.monitoring or put_text(out, b"O")) and (c.subscriptions.size == 0 or put_text(out, b"P"))
+        and (not c.transaction.open or put_text(out, b"x")) and (not c.blocked or put_text(out, b"b"))
+        and (c.tracking.flags == 0 or put_text(out, b"t")) and (not c.tracking.flags & TRACKING_BROKEN or put_text(out, b"R"))
+        and (not c.tracking.flags & TRACKING_BCAST or put_text(out, b"B")) and (out.size > begin or put_text(out, b"N")))
+
+
+cdef inline int64_t redirect_of(const Client* c) noexcept nogil:
+    return <int64_t>c.tracking.redirect if c.tracking.flags else -1
+
+
+cdef bint put_size(Vec[char]* out, const char* name, size_t size) noexcept nogil:
+    return put_text(out, name) and put_number(out, <int64_t>size)
+
+
+cdef bint put_buffers(Vec[char]* out, const Client* c) noexcept nogil:
+    """Replies lie in one buffer here, so Redis's list of further buffers (`oll`) is always empty."""
+    cdef size_t unsent = c.output.size - c.output_head, queued = c.transaction.parts.size + c.transaction.queued.size
+    return (
+        put_size(out, b" qbuf=", c.input.size - c.input_head) and put_size(out, b" qbuf-free=", c.input.capacity - c.input.size)
+        and put_size(out, b" argv-mem=", c.held_bytes) and put_size(out, b" multi-mem=", queued)
+        and put_size(out, b" rbs=", c.output.capacity) and put_size(out, b" rbp=", c.output.size)
+        and put_size(out, b" obl=", unsent) and put_size(out, b" oll=", 0) and put_size(out, b" omem=", unsent)
+        and put_size(out, b" tot-mem=", sizeof(Client) + c.input.capacity + c.output.capacity + c.held_bytes + queued)
+        and put_text(out, b" events=") and (not c.watched & EPOLLIN or put_text(out, b"r"))
+        and (not c.watched & EPOLLOUT or put_text(out, b"w")))
 
 
 cdef bint put_user(Vec[char]* out, const Client* c) noexcept nogil:
@@ -71,20 +92,21 @@ cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
     return (
         put_text(out, b"id=") and put_number(out, <int64_t>c.id)
         and put_text(out, b" addr=") and put_text(out, c.address)
+        and put_text(out, b" laddr=") and put_text(out, c.local_address)
         and put_text(out, b" fd=") and put_number(out, c.fd)
         and put_text(out, b" name=") and reply_raw(out, c.name, c.name_size)
         and put_text(out, b" age=") and put_number(out, (now_ns - c.since_ns) // 1000000000)
         and put_text(out, b" idle=") and put_number(out, (now_ns - c.last_command_ns) // 1000000000)
-        and put_text(out, b" flags=") and put_text(out, flags_of(c))
+        and put_text(out, b" flags=") and put_flags(out, c)
         and put_text(out, b" db=") and put_number(out, c.database)
         and put_text(out, b" sub=") and put_number(out, subscriptions_to(c, TO_CHANNEL))
         and put_text(out, b" psub=") and put_number(out, subscriptions_to(c, TO_PATTERN))
-        and put_text(out, b" multi=") and put_number(out, c.transaction.parts_count if c.transaction.open else -1)
-        and put_text(out, b" qbuf=") and put_number(out, <int64_t>(c.input.size - c.input_head))
-        and put_text(out, b" pending=") and put_number(out, c.ops)
-        and put_text(out, b" omem=") and put_number(out, <int64_t>(c.output.size - c.output_head))
+        and put_text(out, b" ssub=") and put_number(out, subscriptions_to(c, TO_SHARD))
+        and put_text(out, b" multi=") and put_number(out, <int64_t>c.transaction.parts_count if c.transaction.open else -1)
+        and put_buffers(out, c) and put_size(out, b" pending=", c.ops)
         and put_text(out, b" cmd=") and put_text(out, last_command)
         and put_text(out, b" user=") and put_user(out, c)
+        and put_text(out, b" redir=") and put_number(out, redirect_of(c))
         and put_text(out, b" resp=") and put_number(out, c.protocol) and put_text(out, b"\n")
     )
 
@@ -110,7 +132,7 @@ cdef inline bint is_text(Key argument, const char* text) noexcept nogil:
 
 
 cdef bint fits_type(const Client* c, const Key* type) noexcept nogil:
-    """Members talk to each other elsewhere."""
+    """No client is a master or a replica: members use another port."""
     if is_word(type, b"normal"):
         return c.subscriptions.size == 0
     return is_word(type, b"pubsub") and c.subscriptions.size != 0
@@ -123,7 +145,7 @@ cdef bint is_user(const Client* c, Key name) noexcept nogil:
 
 
 cdef bint fits(const Client* c, const Op* op) noexcept nogil:
-    """Pairs of a word and what it asks for; for one word several times, any will do (ID of LIST)."""
+    """Whether the client passes all filters, which are pairs of a name and a value. Of several ids, one has to match."""
     cdef const Key* all = <const Key*>op.request
     cdef bint by_id = False, has_id = False, skips_caller = op.errand == ERRAND_KILL
     cdef uint32_t i
@@ -133,6 +155,9 @@ cdef bint fits(const Client* c, const Op* op) noexcept nogil:
             has_id = has_id or is_number(all[i + 1], c.id)
         elif is_word(&all[i], b"addr"):
             if not is_text(all[i + 1], c.address):
+                return False
+        elif is_word(&all[i], b"laddr"):
+            if not is_text(all[i + 1], c.local_address):
                 return False
         elif is_word(&all[i], b"type"):
             if not fits_type(c, &all[i + 1]):
@@ -252,7 +277,7 @@ cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
         elif is_word(&arguments[i], b"skipme"):
             if not is_word(&arguments[i + 1], b"yes") and not is_word(&arguments[i + 1], b"no"):
                 return error(&c.output, b"ERR syntax error")
-        elif not is_word(&arguments[i], b"addr") and not is_word(&arguments[i], b"user"):
+        elif not (is_word(&arguments[i], b"addr") or is_word(&arguments[i], b"laddr") or is_word(&arguments[i], b"user")):
             return error(&c.output, b"ERR syntax error")
     return send_out(s, c, ERRAND_KILL, 0, arguments + 2, count - 2)
 
@@ -270,14 +295,6 @@ cdef bint unblock(ClientSide* s, Client* c, const Key* arguments, uint32_t count
     filters[0].bytes, filters[0].size = b"id", 2
     filters[1] = arguments[2]
     return send_out(s, c, ERRAND_UNBLOCK, how, filters, 2)
-
-
-cdef bint tracking_info(Client* c) noexcept nogil:
-    return (
-        reply_map(&c.output, 3, c.protocol) and bulk_text(&c.output, b"flags") and reply_array(&c.output, 1)
-        and bulk_text(&c.output, b"on" if c.tracking else b"off")
-        and bulk_text(&c.output, b"redirect") and reply_integer(&c.output, -1)
-        and bulk_text(&c.output, b"prefixes") and reply_array(&c.output, 0))
 
 
 cdef bint reply_or_not(Client* c, const Key* how) noexcept nogil:
@@ -302,7 +319,8 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     cdef Vec[char]* out = &c.output
     cdef const Key* what = &arguments[1]
     cdef uint32_t least = 2, most = 2
-    if is_word(what, b"setname") or is_word(what, b"no-evict") or is_word(what, b"no-touch") or is_word(what, b"reply"):
+    if is_word(what, b"setname") or is_word(what, b"no-evict") or is_word(what, b"no-touch") or is_word(what, b"reply") or (
+            is_word(what, b"caching")):
         least = most = 3
     elif is_word(what, b"setinfo"):
         least = most = 4
@@ -328,6 +346,8 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
         return kill_clients(s, c, arguments, count)
     if is_word(what, b"tracking"):
         return track(s, c, arguments, count)
+    if is_word(what, b"caching"):
+        return put_text(out, choose_caching(c, &arguments[2]))
     if is_word(what, b"pause"):
         return pause(s, c, arguments, count)
     if is_word(what, b"unpause"):
@@ -339,7 +359,7 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     if is_word(what, b"info"):
         return describe_client(c)
     if is_word(what, b"getredir"):
-        return reply_integer(out, -1)
+        return reply_integer(out, redirect_of(c))
     if is_word(what, b"trackinginfo"):
         return tracking_info(c)
     if most == 3 and not is_on_or_off(&arguments[2]):

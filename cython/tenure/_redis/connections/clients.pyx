@@ -1,65 +1,52 @@
-"""The clients of one thread: sockets, fairness, and what a command goes through.
+"""The clients of one thread: sockets, buffers and fairness. `dispatch.pyx` handles the requests that are parsed here.
 
-A pass marks clients whose sockets are ready, serves each for at most 64 commands or 64 KiB and all of them for about a
-millisecond, and sends what replies there are. A read under the lease is answered where it was parsed, fenced by a check of
-its own: the word, the clock, then the state. Whatever has to wait is handed to the op side (`replies.pyx`). Nothing
-that a client asked for runs before what it asked for earlier, except that writes follow each other into the log without
-waiting.
+A pass marks the clients whose sockets are ready, serves each for at most 64 commands or 64 KiB and all of them for about a
+millisecond, and sends the replies. Idle clients cost no time.
 
-A client with too many commands under way, or too many bytes in them, or too many bytes of replies that it does not take, is
-not served until that has passed. One that takes no replies may want to send everything before it reads anything: what it sends
-is kept as it came, up to a limit, at which it is closed unless it takes something. A client that breaks the protocol is told
-so, and closed once it had the time to read it. Idle clients cost no time.
+A client is not served while it has too many commands or bytes under way, or too many unread replies. Some clients send a whole
+pipeline before they read anything, so their input is buffered up to a limit. At that limit, a client that still reads nothing
+is closed. A client that breaks the protocol gets an error, and is closed once it has had time to read it.
 """
 
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libc.stdio cimport snprintf
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memmove, strcmp, strlen
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.fence cimport fence
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT,
     EPOLLRDHUP, close, epoll_ctl, epoll_event, errno,
 )
 from tenure._net.resp cimport (
-    RESP_ERROR, RESP_MORE, RESP_REQUEST, RespState, reply_error, resp_is, resp_next, resp_parse, resp_release,
-    resp_wanted,
+    RESP_ERROR, RESP_MORE, RESP_REQUEST, RespState, reply_error, resp_next, resp_parse, resp_release, resp_wanted,
 )
 from tenure._net.socket cimport (
-    IPPROTO_TCP, SHUT_RDWR, SHUT_WR, SO_KEEPALIVE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_NODELAY, recv,
-    setsockopt, shutdown,
+    IPPROTO_TCP, SHUT_RDWR, SHUT_WR, SOL_SOCKET, SO_KEEPALIVE, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_NODELAY,
+    getsockname, recv, setsockopt, shutdown, sockaddr_storage,
 )
 from tenure._net.tls cimport (
     TLS_IN_THE_CLEAR, TLS_SECURE, stream_drained, stream_receive, stream_send, tls_free, tls_goodbye, tls_wants_writable,
 )
-from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport FLAG_MAY_READ, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, Command
 from tenure._redis.connections.addresses cimport Place, places_in, places_leader
+from tenure._redis.connections.audience cimport listeners_free, listeners_new
 from tenure._redis.connections.authentication cimport forget_user, greet, notice_users
-from tenure._redis.connections.monitors cimport show_request, stop_monitoring, tell_monitor
-from tenure._redis.connections.pauses cimport is_paused, resume_clients
-from tenure._redis.connections.reading cimport READING_DONE, READING_ENDED, Reading, read_here, value_bytes_of
-from tenure._redis.connections.replies cimport (
-    op_new, op_read, op_refuse, op_write, ops_drain, ops_drainable, ops_forget,
-)
-from tenure._redis.connections.rights cimport is_forbidden, request_of
+from tenure._redis.connections.directory cimport directory_add, directory_remove
+from tenure._redis.connections.dispatch cimport handle_request
+from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
+from tenure._redis.connections.pauses cimport resume_clients
+from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
 from tenure._redis.connections.say cimport error
-from tenure._redis.connections.session cimport session_execute
+from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all
-from tenure._redis.connections.tracking cimport stop_tracking
-from tenure._redis.connections.transactions cimport break_transaction, collect, is_collecting, transact
+from tenure._redis.connections.tracking cimport stop_tracking, tracking_flush
 from tenure._redis.connections.types cimport (
-    HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_DISCARD, SESSION_EXEC,
-    SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_QUIT, SESSION_RESET, SESSION_UNWATCH, SESSION_WATCH, SLOT_BITS,
-    Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new, listeners_free, listeners_new,
+    COMMANDS_PER_PASS, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new,
 )
-from tenure._redis.execute cimport check_request
-from tenure._redis.table cimport arity_fits, command_of
+from tenure._redis.table cimport command_at, commands_count
 from tenure._store.node cimport Key
+from tenure._store.store cimport Store
 
 cdef extern from "<netdb.h>" nogil:
     const int NI_NUMERICHOST
@@ -69,7 +56,6 @@ cdef extern from "<netdb.h>" nogil:
         socklen_t service_length, int flags) noexcept
 
 cdef enum:
-    COMMANDS_PER_PASS = 64          # of one client
     BYTES_PER_PASS = 65536          # of one client
     SERVE_NS = 1000000              # all clients of a pass
     READ_BYTES = 16384
@@ -92,11 +78,11 @@ cdef ClientSide* side_new(Front* f, uint32_t number, int epoll_fd) noexcept nogi
     s.epoll_fd = epoll_fd
     s.gauges = front_gauges_new()
     s.listeners = listeners_new()
+    s.statistics = statistics_new(commands_count())
+    s.commands = command_at(0)
     s.pass_ns = clock_monotonic_ns()
-    if s.gauges == NULL or s.listeners == NULL:
-        front_gauges_free(s.gauges)
-        listeners_free(s.listeners)
-        free(s)
+    if s.gauges == NULL or s.listeners == NULL or s.statistics == NULL:
+        side_free(s)
         return NULL
     return s
 
@@ -127,6 +113,9 @@ cdef void side_free(ClientSide* s) noexcept nogil:
     s.dirty.release()
     s.arguments.release()
     s.refusal.release()
+    s.broadcasts.release()
+    s.subscribing.release()
+    statistics_free(s.statistics)
     blob_release(s.places)
     front_gauges_free(s.gauges)
     listeners_free(s.listeners)
@@ -151,21 +140,22 @@ cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
     setsockopt(fd, level, name, &value, sizeof(value))
 
 
-cdef void write_address(Client* c, const sockaddr* address, socklen_t bytes) noexcept nogil:
+cdef void write_address(char* into, const sockaddr* address, socklen_t bytes) noexcept nogil:
     cdef char host[48]
     cdef char service[8]
     cdef size_t size
     if getnameinfo(address, bytes, host, 48, service, 8, NI_NUMERICHOST | NI_NUMERICSERV) != 0:
-        memcpy(c.address, b"?", 2)
+        memcpy(into, b"?", 2)
         return
     size = strlen(host)
-    memcpy(c.address, host, size)
-    c.address[size] = c":"
-    memcpy(c.address + size + 1, service, strlen(service) + 1)
+    memcpy(into, host, size)
+    into[size] = c":"
+    memcpy(into + size + 1, service, strlen(service) + 1)
 
 
 cdef Client* client_new(uint64_t id, int fd, const sockaddr* address, socklen_t bytes) noexcept nogil:
     cdef Client* c = <Client*>calloc(1, sizeof(Client))
+    cdef sockaddr_storage local
     if c == NULL:
         return NULL
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1)
@@ -176,12 +166,15 @@ cdef Client* client_new(uint64_t id, int fd, const sockaddr* address, socklen_t 
     c.fd = fd
     c.id = id
     c.protocol = 2
-    write_address(c, address, bytes)
+    write_address(c.address, address, bytes)
+    bytes = sizeof(local)
+    if getsockname(fd, <sockaddr*>&local, &bytes) == 0:
+        write_address(c.local_address, <sockaddr*>&local, bytes)
     return c
 
 
 cdef void client_drop(ClientSide* s, Client* c) noexcept nogil:
-    """One that was counted, and that no side has taken up."""
+    """Frees a client that was counted, but that no side has admitted."""
     close(c.fd)
     tls_free(c.tls)
     forget_user(c)
@@ -217,6 +210,8 @@ cdef void side_admit(ClientSide* s, Client* c) noexcept nogil:
     if c.tls != NULL:
         c.shaking = True
         s.shaking_count += 1
+    if not directory_add(s.front.directory, c.id, s.number, c.slot):
+        client_close(s, c)
 
 
 cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
@@ -229,6 +224,7 @@ cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
     shutdown(c.fd, SHUT_RDWR)
     close(c.fd)
     c.fd = -1
+    directory_remove(s.front.directory, c.id)
     ops_forget(c)
     unsubscribe_all(s, c)
     stop_tracking(s, c)
@@ -290,7 +286,7 @@ cdef size_t unsent(const Client* c) noexcept nogil:
 
 
 cdef bint too_much(const ClientSide* s, const Client* c) noexcept nogil:
-    """Of it is under way, or was not taken."""
+    """Whether the client has too much under way, or too many unread replies."""
     return (
         c.ops >= s.front.config.max_ops or c.held_bytes >= s.front.config.max_ops_bytes
         or unsent(c) >= s.front.config.max_output_bytes
@@ -306,7 +302,7 @@ cdef bint is_full(const ClientSide* s, const Client* c) noexcept nogil:
 
 
 cdef bint may_absorb(const ClientSide* s, const Client* c) noexcept nogil:
-    """It takes no replies, perhaps because it wants to be rid of all its requests first: they are kept as they came."""
+    """Whether to buffer the input of a client that reads no replies: it may want to send all its requests first."""
     return unsent(c) != 0 and not c.closing and not c.at_end and not is_full(s, c)
 
 
@@ -368,6 +364,7 @@ cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
         s.shaking_count -= 1
     if count > 0:
         c.input.size += count
+        count_up(&s.gauges.input_bytes, count)
         c.readable = not stream_drained(c.tls, count, room)
         return count
     c.readable = False
@@ -381,7 +378,7 @@ cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
 
 
 cdef void explain_tls(ClientSide* s, Client* c) noexcept nogil:
-    """To who speaks in the clear where nobody should, in the clear. What it said is not looked at."""
+    """Tells a client without TLS, in plain text, that the port needs it. The client's input is ignored."""
     tls_free(c.tls)
     c.tls = NULL
     c.closing = True
@@ -390,144 +387,23 @@ cdef void explain_tls(ClientSide* s, Client* c) noexcept nogil:
 
 # ---- commands
 
-cdef bint refuse_memory(ClientSide* s, Client* c) noexcept nogil:
-    client_close(s, c)
-    return True
-
-
-cdef bint begin_read(
-        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef Op* op = op_new(s, c, OP_IS_READ, command)
-    if op == NULL:
-        return refuse_memory(s, c)
-    op.database = c.database
-    op_read(op, arguments, count)
-    return True
-
-
-cdef bint begin_write(
-        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """As a unit of the leader's, whatever the command does."""
-    cdef Blob* request = request_of(c, command, c.database, arguments, count)
-    cdef Op* op = op_new(s, c, OP_IS_WRITE, command) if request != NULL else NULL
-    if op == NULL:
-        blob_release(request)
-        return refuse_memory(s, c)
-    op.blocks = c.blocked = asks_to_wait(command, arguments, count)
-    op_write(op, request, value_bytes_of(s, command, c.database, arguments, count))
-    return True
-
-
-cdef bint execute_read_here(
-        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Under the lease, if there is one. False: it has to be confirmed otherwise."""
-    cdef Reading reading
-    if fence(s.front.member.lease, s.front.member.applied) < 0:
-        s.gauges.lease_misses.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        return False
-    reading = read_here(s, c, command, c.database, arguments, count)
-    if reading == READING_DONE:
-        s.gauges.lease_hits.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        return True
-    if reading == READING_ENDED:
-        if command.flags & FLAG_READ:
-            s.gauges.ended_keys.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        return begin_write(s, c, command, arguments, count)
-    return refuse_memory(s, c)
-
-
-cdef bint execute_session(
-        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """False: it has to wait for what this client has under way."""
-    cdef int32_t session = command.session
-    cdef bint waits
-    if session == SESSION_MULTI or session == SESSION_EXEC or session == SESSION_DISCARD or session == SESSION_WATCH or (
-            session == SESSION_UNWATCH):
-        return transact(s, c, command, arguments, count, &waits) and not waits or (not waits and refuse_memory(s, c))
-    if c.ops:
-        return False
-    return session_execute(s, c, command, arguments, count) or refuse_memory(s, c)
-
-
-cdef bint refuse_while_listening(Client* c, const Command* command) noexcept nogil:
-    cdef char text[256]
-    snprintf(
-        text, sizeof(text), b"ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
-        b"in this context", command.name)
-    return error(&c.output, text)
-
-
-cdef bint execute(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """False: the request has to wait for what this client has under way."""
-    cdef const Command* command = command_of(arguments, count)
-    cdef bint wrong = command == NULL or not arity_fits(command, count) or (
-        command.run == NULL and not command.flags & FLAG_SESSION)
-    cdef char refusal[256]
-    cdef bint may = c.authenticated or (command != NULL and (
-        command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT))
-    if c.blocked or ((wrong or not may) and c.ops):
-        return False
-    if wrong and check_request(arguments, count, &c.output) == NULL:
-        break_transaction(c)
-        if command == NULL:
-            # Browsers can be made to send these to a port of their owner's machine.
-            c.closing = resp_is(arguments[0].bytes, arguments[0].size, b"post") or resp_is(
-                arguments[0].bytes, arguments[0].size, b"host:")
-        return True
-    if not may:
-        return error(&c.output, b"NOAUTH Authentication required.") or refuse_memory(s, c)
-    if c.user != NULL and is_forbidden(c, command, arguments, count, refusal):
-        break_transaction(c)
-        return c.ops == 0 and (error(&c.output, refusal) or refuse_memory(s, c))
-    if c.protocol == 2 and c.subscriptions.size and not command.flags & FLAG_PUBSUB and command.session != SESSION_PING and (
-            command.session != SESSION_QUIT and command.session != SESSION_RESET):
-        return refuse_while_listening(c, command) or refuse_memory(s, c)
-    # relaxed: a client may be served for a moment after the pause began
-    if s.front.orders.paused_until_ns.load(memory_order_relaxed) and is_paused(s, c, command):
-        return False
-    c.last_command = command
-    if is_collecting(c, command):
-        return collect(s, c, command, arguments, count) or refuse_memory(s, c)
-    if command.flags & FLAG_SESSION:
-        return execute_session(s, c, command, arguments, count)
-    if c.ops and asks_to_wait(command, arguments, count):
-        return False                    # it stands in no line with them (ops.pyx), and may overtake none that is made again
-    if command.flags & FLAG_READ:
-        if c.ops == 0 and execute_read_here(s, c, command, arguments, count):
-            return True
-        if c.ops == 0 or c.ops_kind == OP_IS_READ:
-            return begin_read(s, c, command, arguments, count)
-        return begin_write(s, c, command, arguments, count)      # behind its own writes: it sees them where they are
-    if command.flags & FLAG_MAY_READ and c.ops == 0 and execute_read_here(s, c, command, arguments, count):
-        return True
-    return (c.ops == 0 or c.ops_kind == OP_IS_WRITE) and begin_write(s, c, command, arguments, count)
-
-
 cdef bint execute_parsed(ClientSide* s, Client* c) noexcept nogil:
     """The request in the parser. False: it has to wait."""
     cdef size_t i
     cdef Key argument
-    cdef size_t size = c.parser.arguments.size, heard = c.output.size
+    cdef size_t size = c.parser.arguments.size
     if size:
         if not s.arguments.reserve(size):
-            return refuse_memory(s, c)
+            client_close(s, c)
+            return True
         s.arguments.clear()
         for i in range(size):
             argument.bytes = c.input.data + c.input_head + c.parser.arguments.data[i].offset
             argument.size = c.parser.arguments.data[i].size
             s.arguments.push(argument)
-        if c.hearing:
-            c.hearing = HEARS_BUT_THIS if c.hearing == HEARS_BUT_NEXT else c.hearing
-        if not execute(s, c, s.arguments.data, <uint32_t>size):
+        if not handle_request(s, c, s.arguments.data, <uint32_t>size):
             c.request_waits = True
             return False
-        if c.hearing:
-            c.output.size = min(c.output.size, heard)
-            c.hearing = HEARS_ALL if c.hearing == HEARS_BUT_THIS else c.hearing
-        # relaxed: who begins to watch sees what comes from about now on
-        if s.front.monitors.watching.load(memory_order_relaxed) and c.authenticated:
-            show_request(s, c, s.arguments.data, <uint32_t>size)
-        s.gauges.commands.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     c.request_waits = False
     if c.fd >= 0:
         c.input_head += c.parser.at
@@ -619,6 +495,7 @@ cdef void send_output(ClientSide* s, Client* c) noexcept nogil:
                 client_close(s, c)
             return
         c.output_head += count
+        count_up(&s.gauges.output_bytes, count)
         c.taken_ns = s.pass_ns
     c.output_head = 0
     c.output.clear()
@@ -697,14 +574,24 @@ cdef void side_on_event(ClientSide* s, uint64_t token, uint32_t events) noexcept
             note_full(s, c)
 
 
+cdef inline void share_turn(ClientSide* s, int64_t took_ns) noexcept nogil:
+    """Divides the duration of a client's turn among its commands, which saves reading the clock for each of them."""
+    cdef uint64_t share_ns = <uint64_t>took_ns // s.turn_count if s.turn_count > 1 else <uint64_t>took_ns
+    cdef uint32_t i
+    for i in range(s.turn_count):
+        count_command(s, s.turn[i], COUNT_NS, share_ns)
+    s.turn_count = 0
+
+
 cdef void side_serve(ClientSide* s) noexcept nogil:
     cdef size_t i = 0, count = s.ready.size, kept = 0
     cdef Client* c
-    cdef int64_t until_ns
+    cdef int64_t until_ns, began_ns, now_ns
     notice_users(s)
     if count == 0 or s.ending:
         return
-    until_ns = clock_monotonic_ns() + SERVE_NS
+    now_ns = clock_monotonic_ns()
+    until_ns = now_ns + SERVE_NS
     while i < count:
         c = s.ready.data[i]
         i += 1
@@ -715,9 +602,11 @@ cdef void side_serve(ClientSide* s) noexcept nogil:
         if c.ready:
             s.ready.data[kept] = c
             kept += 1
-        if clock_monotonic_ns() > until_ns:
+        began_ns, now_ns = now_ns, clock_monotonic_ns()
+        share_turn(s, now_ns - began_ns)
+        if now_ns > until_ns:
             break
-    # Those whose turn did not come stand before those that had theirs.
+    # Clients that were not served go first in the next pass.
     rotate(s, kept, i)
 
 
@@ -744,25 +633,34 @@ cdef void reverse(Client** items, size_t count) noexcept nogil:
         items[count - 1 - i] = c
 
 
+cdef void publish_key_counts(ClientSide* s) noexcept nogil:
+    """The loop's side adds what the store has counted, since no other thread may read that."""
+    cdef const Store* store = s.front.store
+    cdef bint is_loop = s.thread == NULL
+    # relaxed, all: statistics
+    s.gauges.keys_found.store(s.keys_found + (store.keys_found if is_loop else 0), memory_order_relaxed)
+    s.gauges.keys_absent.store(s.keys_absent + (store.keys_absent if is_loop else 0), memory_order_relaxed)
+    s.gauges.expired_keys.store(store.expired_keys if is_loop else 0, memory_order_relaxed)
+
+
 cdef bint side_flush(ClientSide* s) noexcept nogil:
-    cdef size_t i = 0
+    cdef size_t i
     cdef Client* c
-    while i < s.dirty.size:
-        c = s.dirty.data[i]
+    tracking_flush(s)
+    reverse(s.dirty.data, s.dirty.size)
+    while s.dirty.size:         # as a stack: flushing a client can add another one again, and the list must not grow
+        s.dirty.size -= 1
+        c = s.dirty.data[s.dirty.size]
         c.dirty = False
         if c.fd >= 0:
             flush_client(s, c)
-        i += 1
-    s.dirty.clear()
     if s.dead != NULL:
         for i in range(s.ready.size):
             if s.ready.data[i].fd < 0:
                 s.ready.data[i].ready = False
         drop_closed(s)
         free_dead(s)
-    # relaxed, both: statistics
-    s.gauges.keys_found.store(s.keys_found, memory_order_relaxed)
-    s.gauges.keys_absent.store(s.keys_absent, memory_order_relaxed)
+    publish_key_counts(s)
     return s.ready.size != 0
 
 

@@ -6,7 +6,7 @@ A pass serves clients, leaves their writes to the host's forwarder, asks for one
 apply, sends what replies there are.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, strcmp, strlen
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
@@ -25,22 +25,29 @@ from tenure._net.socket cimport (
 from tenure._net.tcp cimport tcp_resolve
 from tenure._net.tls cimport TlsContext, tls_context_release, tls_context_retain, tls_new
 from tenure._raft.state cimport Raft
-from tenure._redis.connections.addresses cimport book_data, book_greet, book_release, places_equal, places_new
+from tenure._redis.connections.addresses cimport (
+    Place, book_data, book_greet, book_release, is_connected, places_equal, places_in, places_leader, places_new,
+)
+from tenure._redis.connections.audience cimport audience_free, audience_new, audience_news
 from tenure._redis.connections.authentication cimport notice_users
 from tenure._redis.connections.clients cimport (
     client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_places, side_new, side_on_event,
     side_serve, side_tick, side_wants_ticks, token_of, watch,
 )
+from tenure._redis.connections.directory cimport directory_free, directory_new
+from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting
+from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
 from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_audience, tell_audience
 from tenure._redis.connections.threads cimport (
     threads_admit, threads_answer, threads_close, threads_end, threads_free, threads_have_mail, threads_least_loaded,
     threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_places, threads_wake,
 )
 from tenure._redis.connections.types cimport (
-    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, audience_free, audience_new, front_gauges_free, front_gauges_new,
-    front_orders_free, front_orders_new, monitors_free, monitors_new, op_last_holder, slow_commands_free, slow_commands_new,
+    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, front_gauges_free, front_gauges_new, front_orders_free, front_orders_new,
+    op_last_holder,
 )
+from tenure._redis.random cimport random_below
 from tenure._store.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
 
 cdef const char* USUAL_NAME = b"mymaster"               # in most examples for clients of Sentinel
@@ -197,6 +204,8 @@ cdef Front* front_open(
     f.slow = slow_commands_new()
     f.monitors = monitors_new()
     f.orders = front_orders_new()
+    f.directory = directory_new(1 + config.io_threads)
+    f.mark_secret = random_below(UINT64_MAX)
     f.accepting = True
     f.started_ns = f.pass_ns = clock_monotonic_ns()
     f.config.address = copy_of(config.address, strlen(config.address))
@@ -208,7 +217,7 @@ cdef Front* front_open(
     f.config.name = f.cluster_name
     if (
             f.audience != NULL and f.slow != NULL and f.monitors != NULL and f.orders != NULL and front_listen(f)
-            and f.config.address != NULL
+            and f.directory != NULL and f.config.address != NULL
             and (config.password == NULL or f.password != NULL) and (config.name == NULL or f.cluster_name != NULL)):
         give_names(f)
         failure[0] = make_sides(f)
@@ -252,6 +261,7 @@ cdef void front_free(void* self) noexcept nogil:
     slow_commands_free(f.slow)
     monitors_free(f.monitors)
     front_orders_free(f.orders)
+    directory_free(f.directory)
     f.news.release()
     store_release(f.store)
     book_release(&f.book)
@@ -305,8 +315,10 @@ cdef void front_serve(void* self, int64_t monotonic_ns) noexcept nogil:
 cdef void tell_places(Front* f) noexcept nogil:
     """At once when somebody else leads, or is somewhere else; now and then, of how far each is and who is connected."""
     cdef const Raft* raft = f.member.raft
+    cdef const Place* leader = places_leader(places_in(f.sides[0].places))
     cdef bint urgent = (
-        f.told_leader != raft.lead or f.told_configuration != raft.configuration_index or f.told_revision != f.book.revision)
+        f.told_leader != raft.lead or f.told_configuration != raft.configuration_index or f.told_revision != f.book.revision
+        or (leader != NULL and leader.connected != is_connected(f.member, leader.id)))
     cdef Blob* table
     if not urgent and f.pass_ns < f.tell_places_ns:
         return
@@ -326,7 +338,7 @@ cdef void tell_places(Front* f) noexcept nogil:
 
 cdef bint tell_news(Front* f) noexcept nogil:
     """True: some must wait for room."""
-    cdef uint32_t news = f.audience.news.load(memory_order_acquire)     # acquire: pairs with the release in audience_change
+    cdef uint32_t news = audience_news(f.audience).load(memory_order_acquire)     # acquire: see audience_change
     if f.news.size:
         hear(f.sides[0], f.news.data, f.news.size)
         threads_note_news(f)

@@ -67,4 +67,8 @@ inline bool monitors_tell(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
     return true;
 }
 
+inline bool monitors_watched(const Monitors* m) noexcept {
+    return m->watching.load(std::memory_order_relaxed) != 0;  // relaxed: a new monitor sees the commands from about now on
+}
+
 }  // namespace tenure

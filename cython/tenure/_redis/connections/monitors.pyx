@@ -8,9 +8,8 @@ from tenure._core.clock cimport clock_wall_ms
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_raw, reply_simple
 from tenure._redis.call cimport FLAG_ADMIN, Command
-from tenure._redis.connections.types cimport (
-    SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO, monitors_join, monitors_leave, monitors_note, monitors_tell,
-)
+from tenure._redis.connections.monitor_lines cimport monitors_join, monitors_leave, monitors_note, monitors_tell
+from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO
 from tenure._redis.table cimport command_of
 
 cdef enum:

@@ -9,7 +9,8 @@ from tenure._core.posix cimport close
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_integer, reply_map, reply_raw, resp_integer
 from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_NO_SCRIPT, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_SERVER, CommandGroup,
+    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_SERVER,
+    CommandGroup,
 )
 from tenure._redis.connections.acl cimport (
     acl_cat, acl_deluser, acl_dryrun, acl_genpass, acl_getuser, acl_list, acl_setuser, acl_users, acl_whoami,
@@ -110,7 +111,7 @@ cdef bint memory_stats(ClientSide* s, Client* c, const Key* arguments, uint32_t 
 # ----------------------------------------------------------------------------------------------------------- the table
 
 cdef int add(const char* name, int arity, const char* answer, Operation run, CommandGroup group, const char* since,
-             const char* summary) except -1:
+             const char* summary, uint32_t flags=0) except -1:
     cdef Row row
     row.name = name
     row.answer = answer
@@ -118,7 +119,7 @@ cdef int add(const char* name, int arity, const char* answer, Operation run, Com
     if not rows.push(row):
         raise MemoryError("no memory for the table of commands")
     return declare_session(
-        name, SESSION_OPERATION, arity, FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_DANGEROUS, group, since, summary)
+        name, SESSION_OPERATION, arity, flags | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_DANGEROUS, group, since, summary)
 
 
 cdef int add_open(const char* name, int arity, Operation run, CommandGroup group, const char* since,
@@ -160,7 +161,7 @@ add_open(b"wait", 3, wait_for_copies, GROUP_CONNECTION, b"3.0.0",
          b"Counts the members that have stored the acknowledged writes.")
 add(b"lastsave", 1, NULL, last_save, GROUP_SERVER, b"1.0.0",
     b"Returns the present time: acknowledged writes are always on disk.")
-add(b"save", 1, DONE, NULL, GROUP_SERVER, b"1.0.0", b"Does nothing: acknowledged writes are on disk already.")
+add(b"save", 1, DONE, NULL, GROUP_SERVER, b"1.0.0", b"Does nothing: acknowledged writes are on disk already.", FLAG_NO_MULTI)
 add(b"bgsave", -1, b"+Background saving started\r\n", NULL, GROUP_SERVER, b"1.0.0", b"The same as SAVE.")
 add(b"bgrewriteaof", 1, b"+Background append only file rewriting started\r\n", NULL, GROUP_SERVER, b"1.0.0",
     b"Does nothing: the log is shortened automatically.")

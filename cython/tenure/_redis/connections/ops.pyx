@@ -55,6 +55,8 @@ cdef void op_release(Op* op, bint at_home) noexcept nogil:
     blob_release(op.value)
     blob_release(op.withdrawal)
     op.reply.release()
+    op.invalidations.release()
+    op.queued.release()
     free(op.request)
     if at_home:
         op.next = op.side.free_ops

@@ -42,7 +42,8 @@ cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept n
             command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT):
         return False
     if not s.front.orders.pauses_reads.load(memory_order_relaxed) and (
-            command.flags & FLAG_READ or (command.run == NULL and command.session != SESSION_EXEC)):
+            command.flags & FLAG_READ
+            or (command.run == NULL and not (command.session == SESSION_EXEC and c.transaction.writes))):
         return False
     c.paused = s.has_paused = True
     return True
@@ -51,12 +52,10 @@ cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept n
 cdef void resume_clients(ClientSide* s) noexcept nogil:
     cdef Client* c
     cdef size_t i
-    if s.front.orders.paused_until_ns.load(memory_order_relaxed) > s.pass_ns:
-        return
-    s.has_paused = False
+    s.has_paused = s.front.orders.paused_until_ns.load(memory_order_relaxed) > s.pass_ns
     for i in range(s.clients.size):
         c = s.clients.data[i]
-        if c != NULL and c.paused:
+        if c != NULL and c.paused and (c.election_until_ns or not s.has_paused):
             c.paused = False
             if not c.ready:
                 c.ready = s.ready.push(c)                   # there is room for every client

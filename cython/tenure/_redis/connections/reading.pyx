@@ -10,7 +10,6 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._redis.call cimport MOST_REPLY, Call
 from tenure._redis.connections.rights cimport user_of
 from tenure._redis.connections.say cimport error
-from tenure._redis.connections.tracking cimport note_reading
 from tenure._redis.execute cimport execute_read
 from tenure._store.effects cimport key_find
 from tenure._store.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
@@ -41,8 +40,6 @@ cdef Reading read_here(
     cdef int32_t slot
     cdef const Root* root
     cdef bint done
-    if c.tracking:
-        note_reading(s, c, command, arguments, count)
     root = open_root(s, &slot)
     memset(&call, 0, sizeof(call))
     call.command = command
@@ -54,8 +51,9 @@ cdef Reading read_here(
     call.for_user = user_of(c)
     done = execute_read(&call, s.front.store.versions.base, root, max(s.now_ms, <int64_t>root.time_ms))
     close_root(s, slot)
-    s.keys_found += call.found
-    s.keys_absent += call.absent
+    if done:                    # otherwise the leader counts them
+        s.keys_found += call.found
+        s.keys_absent += call.absent
     if call.lost:
         done = c.output.size - before > MOST_REPLY
         c.output.size = before

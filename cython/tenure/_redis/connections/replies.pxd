@@ -1,6 +1,6 @@
 """A client's commands under way, in order, and the replies that they come to. The thread of the client's side."""
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
@@ -29,3 +29,5 @@ cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil
 cdef bint ops_drainable(const ClientSide* s, const Client* client) noexcept nogil
 # The client is gone.
 cdef void ops_forget(Client* client) noexcept nogil
+# Appends the reply that an answered op came back with. Not for a read that has yet to be run.
+cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil

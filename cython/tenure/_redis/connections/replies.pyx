@@ -22,7 +22,6 @@ from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TRANSFER,
 )
 from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport FLAG_READ
 from tenure._redis.commands.own_clients cimport withdrawal_new
 from tenure._redis.connections.ops cimport (
     OP_LISTED, OP_REFUSED, chain_add, op_begin, op_release,
@@ -31,7 +30,8 @@ from tenure._redis.connections.reading cimport READING_DONE, READING_MEMORY, Rea
 from tenure._redis.connections.rights cimport is_forbidden, request_of
 from tenure._redis.connections.say cimport error
 from tenure._redis.connections.slowlog cimport SLOW_NS, note_slow
-from tenure._redis.connections.tracking cimport invalidate_all
+from tenure._redis.connections.statistics cimport COUNT_FAILED, COUNT_NS, count_command, count_error
+from tenure._redis.connections.tracking cimport release_invalidations, track_leader_read, track_read
 from tenure._redis.connections.types cimport (
     ERRAND_KILL, ERRAND_LIST, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, UNBLOCK_ERROR, Front, Transaction, note_abandoned,
 )
@@ -179,7 +179,6 @@ cdef bint append_unblocked(Op* op, Vec[char]* out, int32_t protocol) noexcept no
 
 
 cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
-    """Not for a read that has to be run."""
     if op.code == OP_REFUSED:
         return reply_raw(out, op.reply.data, op.reply.size)
     if op.code == OP_LISTED:
@@ -199,6 +198,8 @@ cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept n
     cdef Reading reading
     if client.user != NULL and is_forbidden(client, op.command, arguments, op.arguments, refusal):
         return error(&client.output, refusal)           # by now
+    if op.tracked:
+        track_read(s, client, op.command, arguments, op.arguments)
     reading = read_here(s, client, op.command, op.database, arguments, op.arguments)
     if reading == READING_DONE:
         return True
@@ -213,6 +214,8 @@ cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept n
     s.gauges.ended_keys.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     op.kind = OP_IS_WRITE
     op.blocks = client.blocked = asks_to_wait(op.command, arguments, op.arguments)
+    if op.tracked:
+        track_leader_read(op, op.command, arguments, op.arguments)
     away[0] = True
     hand_over(op)
     return True
@@ -287,12 +290,17 @@ cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil:
                 continue                                  # or it is back at once, with an error
         elif op.is_watch and op.code == OUTCOME_OK and op.value != NULL:
             enough = take_watched(client, op)
+        elif op.finish != NULL:
+            enough = op.finish(s, client, op)
         else:
             enough = append_reply(op, &client.output, client.protocol)
-            if client.tracking and op.command != NULL and op.command.flags & FLAG_READ:
-                enough = enough and invalidate_all(client)      # it was read at the leader: nobody here notes that
+        count_error(s, client, heard, op.command, COUNT_FAILED)
+        if not op.blocks and s.pass_ns > op.since_ns:
+            count_command(s, op.command, COUNT_NS, <uint64_t>(s.pass_ns - op.since_ns))
         if op.unheard:
             client.output.size = heard
+        if op.tracked:
+            release_invalidations(s, client, op)
         if s.pass_ns - op.since_ns > SLOW_NS and op.command != NULL and not op.blocks:
             note_op(s, client, op)
         client.transaction.watches_under_way -= op.is_watch

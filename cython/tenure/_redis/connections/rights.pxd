@@ -17,4 +17,4 @@ cdef Key user_of(const Client* c) noexcept nogil
 cdef Blob* request_of(
     const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef bint put_part_of(
-    Vec[char]* parts, const Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+    Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -82,9 +82,9 @@ cdef Blob* request_of(
 
 
 cdef bint put_part_of(
-        Vec[char]* parts, const Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+        Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Key* words = with_user(user_of(c), arguments, &count)
-    cdef bint enough = words != NULL and put_command_part(parts, c.database, words, count)
+    cdef bint enough = words != NULL and put_command_part(parts, database, words, count)
     if words != arguments:
         free(<void*>words)
     return enough

@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t
 
 from tenure._core.vec cimport Vec
+from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Client, ClientSide
 from tenure._store.node cimport Key
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # begins with its name: "ERR ..."
@@ -15,3 +16,15 @@ cdef bint is_word(const Key* argument, const char* word) noexcept nogil        #
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
 cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil        # a line of INFO
+
+cdef Key text_key(const char* text) noexcept nogil      # without its zero
+# Where the reply that begins at `at` ends, with all that is nested in it; at most `end`.
+cdef const char* reply_end(const char* at, const char* end) noexcept nogil
+cdef const char* line_end(const char* at, const char* end) noexcept nogil       # the same of its first line
+# Call after appending a message that the client did not ask for. If it is not `whole`, the connection is closed: the client
+# could not notice otherwise that it misses something.
+cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil
+
+cdef inline bint keeps_up(const Client* c) noexcept nogil:
+    """Whether the client reads fast enough to be sent another message."""
+    return c.output.size - c.output_head <= MOST_UNREAD_BYTES

@@ -1,9 +1,10 @@
 """See `say.pxd`. The texts are Redis's."""
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memcpy, strlen
+from libc.string cimport memchr, memcpy, strlen
 
-from tenure._net.resp cimport reply_array, reply_bulk, reply_error, reply_raw, resp_format, resp_is
+from tenure._net.resp cimport reply_array, reply_bulk, reply_error, reply_raw, resp_format, resp_integer, resp_is
+from tenure._net.socket cimport SHUT_RDWR, shutdown
 
 cdef enum:
     SHOWN_BYTES = 128           # of what was asked for, in an error
@@ -68,3 +69,41 @@ cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil:
 
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil:
     return put_text(out, name) and put_text(out, b":") and put_number(out, value) and put_text(out, b"\r\n")
+
+
+cdef Key text_key(const char* text) noexcept nogil:
+    cdef Key key
+    key.bytes = text
+    key.size = <uint32_t>strlen(text)
+    return key
+
+
+cdef const char* line_end(const char* at, const char* end) noexcept nogil:
+    at = <const char*>memchr(at, c"\n", end - at)
+    return end if at == NULL else at + 1
+
+
+cdef const char* reply_end(const char* at, const char* end) noexcept nogil:
+    cdef int64_t left = 1, count = 0
+    cdef const char* line
+    while left and at < end:
+        line = at
+        at = line_end(at, end)
+        left -= 1
+        if at - line < 4 or not resp_integer(line + 1, at - line - 3, &count) or not 0 <= count <= end - at:
+            continue
+        if line[0] == c"$" or line[0] == c"=" or line[0] == c"!":
+            at += min(count + 2, <int64_t>(end - at))
+        elif line[0] == c"*" or line[0] == c"~" or line[0] == c">":
+            left += count
+        elif line[0] == c"%":
+            left += 2 * count
+    return at
+
+
+cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil:
+    if not whole:
+        c.closing = True
+        shutdown(c.fd, SHUT_RDWR)
+    if not c.dirty:
+        c.dirty = s.dirty.push(c)       # there is room for every client

@@ -177,6 +177,24 @@ cdef bint check_quorum(Vec[char]* out, const Places* table) noexcept nogil:
     return reply_simple(out, b"OK a majority of the members that vote is within reach")
 
 
+cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
+    """Clients treat "no master" as an error, so the question waits for a leader as long as a command would. A member that has
+    lost touch with the majority answers at once, so that the client asks the next one."""
+    cdef const Places* table = places_in(s.places)
+    cdef const Place* leader = places_leader(table)
+    cdef bint is_cut_off = s.leader.port != 0 and table.usable < table.quorum
+    if (leader == NULL or not leader.connected) and not is_cut_off and (
+            is_word(what, b"get-master-addr-by-name") or is_word(what, b"master") or is_word(what, b"masters")):
+        if c.election_until_ns == 0:
+            c.election_until_ns = s.pass_ns + s.front.config.time_limit_ns
+        if s.pass_ns < c.election_until_ns:
+            c.paused = s.has_paused = True
+            return True
+    c.election_until_ns = 0
+    c.paused = False
+    return False
+
+
 cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Front* f = s.front
     cdef const Places* table = places_in(s.places)

@@ -7,7 +7,7 @@ from tenure._core.clock cimport clock_wall_ms
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_simple, resp_integer
 from tenure._redis.connections.say cimport error, is_word, unknown_subcommand, wrong_arity
-from tenure._redis.connections.types cimport (
+from tenure._redis.connections.slow_commands cimport (
     slow_commands_clear, slow_commands_count, slow_commands_note, slow_commands_tell,
 )
 

@@ -24,6 +24,10 @@ cdef void unsubscribe_all(ClientSide* s, Client* c) noexcept nogil
 cdef uint32_t subscriptions_of(const Client* c, bint shards) noexcept nogil
 # Messages as they lie in `Front.news`.
 cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil
+# A transaction subscribes only when its reply is back. The first call records the messages that are published meanwhile, and
+# the second one sends them to the new subscriptions.
+cdef bint record_missed(ClientSide* s, Client* c) noexcept nogil
+cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil
 # The leader's clients are to be served at `new` from now on.
 cdef void tell_switch(ClientSide* s, const Place* old, const Place* new) noexcept nogil
 

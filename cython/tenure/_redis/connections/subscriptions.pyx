@@ -6,23 +6,23 @@ from libc.string cimport memcmp, memcpy, memset, strlen
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_nil, reply_raw, resp_format
-from tenure._net.socket cimport SHUT_RDWR, shutdown
 from tenure._net.transport cimport transport_send_data
 from tenure._redis.commands.pubsub cimport TO_ALL_KEYS, TO_CHANNEL, TO_KEY, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport Place, Places, places_in, places_of
-from tenure._redis.connections.say cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
-from tenure._redis.connections.tracking cimport tell_key
-from tenure._redis.connections.types cimport (
-    Subscription, audience_change, audience_each, audience_forget, audience_set, audience_tell, listeners_add, listeners_each,
-    listeners_remove,
+from tenure._redis.connections.audience cimport (
+    audience_change, audience_each, audience_forget, audience_set, audience_tell, audience_trackers, listeners_add,
+    listeners_each, listeners_remove,
 )
+from tenure._redis.connections.say cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
+from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
+from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Subscription, remove_client
 from tenure._redis.patterns cimport pattern_fits
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
+from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
 from tenure._store.store cimport Listener, store_listen
+from tenure._store.tree cimport keys_equal
 
 cdef enum:
     MOST_SUBSCRIPTIONS = 10000      # of one client
-    UNHEARD_BYTES = 32 << 20        # that a client may leave unread before it is closed, as with Redis
     TOLD_BYTES = 1 << 20            # to another member, in one frame
     BEGINS_ANEW = 1
     FOLLOWS = 0
@@ -42,7 +42,7 @@ cdef inline uint64_t own_id(const ClientSide* s) noexcept nogil:
 
 
 cdef bint push_of(Vec[char]* out, int32_t protocol, int32_t count) noexcept nogil:
-    """What nobody asked for has a type of its own in RESP3."""
+    """The head of a message: a push in RESP3, an array in RESP2."""
     cdef char head[4]
     if protocol != 3:
         return reply_array(out, count)
@@ -78,6 +78,7 @@ cdef bint add(ClientSide* s, Client* c, const Key* name, uint32_t kind) noexcept
     if name.size:
         memcpy(copy, name.bytes, name.size)
     one.kind = kind
+    one.catches_up = c.transaction.finishing != NULL
     one.name = key_of(copy, name.size)
     if not c.subscriptions.push(one):
         free(copy)
@@ -87,7 +88,7 @@ cdef bint add(ClientSide* s, Client* c, const Key* name, uint32_t kind) noexcept
 
 
 cdef Subscription take(ClientSide* s, Client* c, size_t at) noexcept nogil:
-    """It is none any more; its name is the caller's."""
+    """Removes a subscription. The caller frees its name."""
     cdef Subscription one = c.subscriptions.data[at]
     c.subscriptions.remove(at)
     listeners_remove(s.listeners, one.kind, one.name.bytes, one.name.size, c)
@@ -152,6 +153,8 @@ cdef bint unsubscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t c
 cdef void unsubscribe_all(ClientSide* s, Client* c) noexcept nogil:
     while c.subscriptions.size:
         free(<void*>take(s, c, c.subscriptions.size - 1).name.bytes)
+    c.transaction.missed.release()
+    remove_client(&s.subscribing, c)
 
 
 # -------------------------------------------------------------------------------------------------------------- PUBSUB
@@ -225,8 +228,9 @@ cdef bint pubsub(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
 cdef struct Message:
     ClientSide* side
     uint32_t kind
-    Key channel
+    Key channel                 # or the key that changed
     Key text
+    uint64_t author             # of a key's change, in place of the text (tracking.pxd)
 
 
 cdef bint say_message(Client* c, const Message* m, const Key* pattern) noexcept nogil:
@@ -243,18 +247,12 @@ cdef bint say_message(Client* c, const Message* m, const Key* pattern) noexcept 
 
 
 cdef void tell_clients(const Message* m, const Key* pattern, void* const* clients, size_t count) noexcept nogil:
-    """One that does not listen, or has no memory, loses its connection: silence would look like peace."""
     cdef Client* c
     cdef size_t i
     for i in range(count):
         c = <Client*>clients[i]
-        if c == NULL or c.fd < 0 or c.closing:
-            continue
-        if c.output.size - c.output_head > UNHEARD_BYTES or not say_message(c, m, pattern):
-            c.closing = True
-            shutdown(c.fd, SHUT_RDWR)
-        if not c.dirty:
-            c.dirty = m.side.dirty.push(c)      # there is room for every client
+        if c != NULL and c.fd >= 0 and not c.closing:
+            pushed(m.side, c, keeps_up(c) and say_message(c, m, pattern))
 
 
 cdef void tell_channel(void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept nogil:
@@ -274,21 +272,60 @@ cdef void tell_here(const Message* m) noexcept nogil:
         listeners_each(m.side.listeners, TO_PATTERN, NULL, 0, tell_pattern, <void*>m)
 
 
-cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil:
-    cdef Message m
-    cdef Reader r
-    r.at = news
-    r.end = news + size
-    r.bad = False
+cdef void take_message(ClientSide* s, Reader* r, Message* m) noexcept nogil:
     m.side = s
+    m.kind = <uint32_t>take_number(r)
+    m.channel = take_bytes(r)
+    if m.kind >= TO_KEY:
+        m.author = take_number(r)
+    else:
+        m.text = take_bytes(r)
+
+
+cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil:
+    cdef Reader r = reader_of(news, size)
+    cdef Vec[char]* missed
+    cdef Message m
+    cdef size_t i
+    memset(&m, 0, sizeof(m))
     while r.at < r.end:
-        m.kind = <uint32_t>take_number(&r)
-        m.channel = take_bytes(&r)
-        m.text = take_bytes(&r)
-        if m.kind >= TO_KEY:
-            tell_key(s, m.channel, m.kind == TO_ALL_KEYS)
+        take_message(s, &r, &m)
+        if m.kind == TO_KEY:
+            invalidate_key(s, m.channel, m.author)
+        elif m.kind == TO_ALL_KEYS:
+            invalidate_all_caches(s)
         else:
             tell_here(&m)
+    send_broadcasts(s)
+    for i in range(s.subscribing.size):
+        missed = &s.subscribing.data[i].transaction.missed
+        if missed.size > MOST_UNREAD_BYTES or not reply_raw(missed, news, size):
+            pushed(s, s.subscribing.data[i], False)
+
+
+cdef bint record_missed(ClientSide* s, Client* c) noexcept nogil:
+    return s.subscribing.push(c)
+
+
+cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil:
+    cdef Reader r = reader_of(c.transaction.missed.data, c.transaction.missed.size)
+    cdef const Subscription* one
+    cdef void* client = c
+    cdef Message m
+    cdef size_t i
+    memset(&m, 0, sizeof(m))
+    while r.at < r.end:
+        take_message(s, &r, &m)
+        for i in range(c.subscriptions.size):
+            one = &c.subscriptions.data[i]
+            if one.catches_up and one.kind == m.kind and keys_equal(one.name, m.channel):
+                tell_clients(&m, NULL, &client, 1)
+            elif one.catches_up and one.kind == TO_PATTERN and m.kind == TO_CHANNEL:
+                tell_pattern(&m, one.name.bytes, one.name.size, &client, 1)
+    for i in range(c.subscriptions.size):
+        c.subscriptions.data[i].catches_up = False
+    c.transaction.missed.release()
+    remove_client(&s.subscribing, c)
 
 
 cdef bint put_place(Vec[char]* text, const Place* place) noexcept nogil:
@@ -320,8 +357,10 @@ cdef void tell_switch(ClientSide* s, const Place* old, const Place* new) noexcep
 # ------------------------------------------------------------------------------------------------------------ the loop
 
 cdef void note_message(void* self, uint32_t kind, Key channel, Key text) noexcept nogil:
-    """Told when the pass is over. Without memory for it nobody hears it: messages are told at most once, as with Redis."""
+    """Queues a message until the pass ends. Without memory it is dropped: delivery is at most once, as with Redis."""
     cdef Front* f = <Front*>self
+    if kind == TO_SHARD and take_author_mark(f, channel, text):
+        return
     if kind > TO_SHARD or not f.news.reserve(f.news.size + channel.size + text.size + 3 * NUMBER_BYTES):
         return
     put_number(&f.news, kind)
@@ -353,11 +392,11 @@ cdef uint64_t count_audience(void* self, uint32_t kind, Key channel) noexcept no
 
 cdef bint has_trackers(void* self) noexcept nogil:
     # relaxed: the fence behind every commit orders it (`versions_commit`); a client that is not seen here sees that state
-    return (<Front*>self).audience.trackers.load(memory_order_relaxed) != 0
+    return audience_trackers((<Front*>self).audience).load(memory_order_relaxed) != 0
 
 
 cdef void note_key(void* self, Key key, bint all) noexcept nogil:
-    """Without memory for it the messages of this pass go, and everything that clients keep is called in question."""
+    """Queues a changed key. Without memory, the messages of this pass are dropped and all caches are invalidated."""
     cdef Front* f = <Front*>self
     if not f.news.reserve(f.news.size + key.size + 3 * NUMBER_BYTES):
         f.news.clear()
@@ -366,11 +405,11 @@ cdef void note_key(void* self, Key key, bint all) noexcept nogil:
         key.size = 0
     put_number(&f.news, <uint64_t>TO_ALL_KEYS if all else <uint64_t>TO_KEY)
     put_bytes(&f.news, key)
-    put_number(&f.news, 0)
+    put_number(&f.news, f.author)
 
 
 cdef bint front_listen(Front* f) noexcept nogil:
-    """With room for news that must not be lost."""
+    """Reserves the room that `note_key` needs to invalidate all caches."""
     cdef Listener listener
     if not f.news.reserve(4 * NUMBER_BYTES):
         return False

@@ -19,7 +19,7 @@ The end: the loop, with nothing of its own left to wait for, tells the threads t
 has gathered and says that it is quiet. When all are, and the inbox is empty, the loop has settled every op there is and
 ends. A thread ends once its ops are back and their replies were given to the kernel. Nobody waits for a client.
 
-A thread never takes a lock but a shard's of the store, never asks for the GIL, and is joined by the thread that stops the host.
+A thread takes no lock for a plain read or write, never asks for the GIL, and is joined by the thread that stops the host.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -43,11 +43,10 @@ from tenure._redis.connections.clients cimport (
     client_drop, side_admit, side_close, side_flush, side_free, side_learn_places, side_new, side_on_event, side_serve,
     side_tick, side_wants_ticks, watch,
 )
+from tenure._redis.connections.directory cimport directory_has_mail
 from tenure._redis.connections.ops cimport chain_add, op_answered, op_begin, ops_end
 from tenure._redis.connections.subscriptions cimport hear
-from tenure._redis.connections.types cimport (
-    Op, OpChain, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new,
-)
+from tenure._redis.connections.types cimport Op, OpChain, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new
 from tenure._store.store cimport store_time_ms
 
 cdef extern from "<unistd.h>" nogil:
@@ -129,7 +128,7 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
             queue_size(&s.thread.news)) or (not s.ending and s.thread.stopping.load(memory_order_relaxed)):
         return 0
     # relaxed: as above
-    if s.thread.places.load(memory_order_relaxed) != NULL:
+    if s.thread.places.load(memory_order_relaxed) != NULL or directory_has_mail(s.front.directory, s.number):
         return 0
     if s.outbox.first != NULL:
         return RETRY_MS

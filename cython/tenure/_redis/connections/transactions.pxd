@@ -18,3 +18,5 @@ cdef void break_transaction(Client* c) noexcept nogil
 # One of the five. False without memory; `waits`: it has to wait for what is under way.
 cdef bint transact(
     ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count, bint* waits) noexcept nogil
+# Sends a single write of a NOLOOP client as a transaction between author marks (tracking.pxd). False without memory.
+cdef bint write_marked(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -12,10 +12,19 @@
 
 namespace tenure {
 
+struct Audience;
+struct Directory;
+struct Listeners;
+struct Monitors;
+struct SlowCommands;
+struct Statistics;
+
 // What a client of any thread has asked of all of them.
 struct FrontOrders {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
+    // The last sample that INFO took for `instantaneous_ops_per_sec`.
+    std::atomic<int64_t> sampled_ns{0}, sampled_commands{0}, commands_per_s{0};
 };
 
 inline FrontOrders* front_orders_new() noexcept { return new (std::nothrow) FrontOrders; }
@@ -25,7 +34,7 @@ inline void front_orders_free(FrontOrders* orders) noexcept { delete orders; }
 #define TENURE_RESET_COUNTS(each)                                                                                          \
     each(accepted) each(refused) each(commands) each(lease_hits) each(lease_misses) each(read_index_reads)                 \
         each(ended_keys) each(writes) each(forwarded) each(unknown_outcomes) each(protocol_errors) each(overfull)          \
-            each(keys_found) each(keys_absent)
+            each(keys_found) each(keys_absent) each(expired_keys) each(error_replies) each(input_bytes) each(output_bytes)
 #define TENURE_COUNTS(each) TENURE_RESET_COUNTS(each) each(clients) each(passes) each(busy_ns)
 
 template <class Number>

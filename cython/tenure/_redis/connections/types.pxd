@@ -42,6 +42,8 @@ cdef enum:
     SLOT_BITS = 24                  # of a token, below 32 bits of generation and the tag
     NAME_BYTES = 128                # of a client's name
     MAX_IO_THREADS = 64
+    COMMANDS_PER_PASS = 64          # of one client
+    MOST_UNREAD_BYTES = 32 << 20    # of messages and invalidations; a client that leaves more is closed, as with Redis
 
 cdef enum OpKind:
     OP_IS_WRITE = 1                 # waits for apply, here or on the leader
@@ -62,33 +64,38 @@ cdef enum Hearing:
     HEARS_ALL = 0
     HEARS_NOTHING = 1
     HEARS_BUT_NEXT = 2
-    HEARS_BUT_THIS = 3              # the command at hand is answered by silence
+    HEARS_BUT_THIS = 3              # the command at hand gets no reply
 
 cdef struct Op:
     Completion completion           # first: a Completion* of an op is the op
-    ClientSide* side                # whose it is; never changes
+    ClientSide* side                # its owner; never changes
 
-    # The client side's.
+    # Only the client side touches these.
     Client* client                  # null: the client is gone, nobody wants the reply
     Op* next                        # the client's next command
-    bint answered                   # it has come back: all of it is the client side's again
+    bint answered                   # it is back, and the client side owns all of it again
     int64_t since_ns                # CLOCK_MONOTONIC of the pass in which it came
+    bint tracked                    # its client may cache the reply (tracking.pxd)
+    bint marked                     # its request stands between two author marks (tracking.pxd)
+    Vec[char] invalidations         # that have to follow its reply
+    Vec[char] queued                # of EXEC: `Transaction.queued`
+    bint (*finish)(ClientSide* s, Client* c, Op* op) noexcept nogil     # of a transaction: appends the reply
 
-    # Of its holder: the client side before it is handed over and once it is answered, else the op side.
+    # The op side owns these from the hand-over until the answer, and the client side before and after.
     Op* newer                       # in the list of deadlines, or in a chain on its way between the sides
     uint8_t kind                    # OpKind
     uint32_t database
     bint unheard                    # its client wants no reply
-    bint is_watch                   # its answer is what the client's next transaction rests on
-    bint blocks                     # it may wait for a key as long as it likes, and nothing of its client's goes ahead
+    bint is_watch                   # its answer holds the versions that the next EXEC checks
+    bint blocks                     # it may block without a deadline, and its client's later commands wait
     uint32_t abandoned              # ... its client is gone: said by the client side while the op side has it
     uint32_t seat                   # its client's slot, by which its requests are known as those of one connection
     uint64_t number                 # of OP_IS_ERRAND: its client
     int32_t code                    # Code or Outcome
     uint8_t errand                  # of OP_IS_ERRAND
     uint8_t how                     # ...
-    uint8_t unblocked               # of one that waits for a key: somebody ended that (UnblockHow)
-    uint32_t found                  # of OP_IS_ERRAND: clients that were meant
+    uint8_t unblocked               # of one that waits for a key: CLIENT UNBLOCK ended it (UnblockHow)
+    uint32_t found                  # of OP_IS_ERRAND: clients that matched
     uint32_t visited                # ... sides asked so far
     uint64_t leader                 # a hint that came with the code
     uint64_t held_bytes             # what it may hold until it is answered: its request and its reply
@@ -102,7 +109,7 @@ cdef struct Op:
     bint shared                     # `holders` counts
     uint32_t holders
 
-    # The op side's, also when it is answered and shared.
+    # Only the op side touches these, even after the answer.
     Op* older                       # all ops without an outcome, in order of their deadlines
     int64_t deadline_ns
     bint outstanding                # a completion or a read batch refers to it
@@ -120,6 +127,7 @@ cdef struct Subscription:
     # See subscriptions.pxd.
     uint32_t kind                   # Listening
     Key name                        # its bytes are the subscription's
+    bint catches_up                 # a transaction has just made it, and it has not seen `Transaction.missed` yet
 
 cdef enum SessionCommand:
     # `Command.session`; 0: it is none.
@@ -133,25 +141,52 @@ cdef struct Transaction:
     # See transactions.pyx.
     bint open                       # MULTI has come
     bint broken                     # something was refused since
+    bint writes                     # a queued command may change the store
+    bint defers                     # a queued command concerns the connection
+    bint subscribes                 # a queued command may subscribe
+    Op* finishing                   # an EXEC that `defers` and is under way: later commands wait for it
+    uint32_t database               # of the next queued command
     uint32_t watches_under_way
     uint32_t watched_count
     uint32_t parts_count
     Vec[char] watched               # as `request.pxd` has them, both
     Vec[char] parts
+    Vec[char] queued                # for each part: its command, and the arguments if this member needs them again
+    Vec[char] missed                # news since an EXEC that `subscribes` left
 
 cdef inline void forget_parts(Transaction* t) noexcept nogil:
-    t.open = t.broken = False
+    t.open = t.broken = t.writes = t.defers = t.subscribes = False
     t.parts_count = 0
     t.parts.release()
+    t.queued.release()
 
 cdef inline void forget_watched(Transaction* t) noexcept nogil:
     t.watched_count = 0
     t.watched.release()
 
+cdef enum TrackingFlags:
+    # In the order in which CLIENT TRACKINGINFO lists them.
+    TRACKING_ON = 1 << 0
+    TRACKING_BCAST = 1 << 1
+    TRACKING_OPTIN = 1 << 2
+    TRACKING_OPTOUT = 1 << 3
+    TRACKING_CACHING = 1 << 4       # CLIENT CACHING applies to the next command or transaction
+    TRACKING_NOLOOP = 1 << 5
+    TRACKING_BROKEN = 1 << 6        # the client that `redirect` names is gone
+
+cdef struct Tracking:
+    # See tracking.pxd.
+    uint32_t flags                  # 0: off
+    uint64_t redirect               # the id of the client that receives the invalidations; 0: this one
+    Op* last_read                   # the newest tracked read that is at the leader
+    Vec[Key] prefixes               # of BCAST, sorted; their bytes are owned
+    Vec[char] batch                 # the keys of the next invalidation, as RESP
+    uint64_t batch_count
+
 cdef struct Client:
     int fd                          # -1: closed
     Tls* tls                        # null: in the clear
-    bint shaking                    # TLS is not there yet
+    bint shaking                    # the TLS handshake is not finished
     uint32_t slot
     uint64_t token
     uint64_t id
@@ -168,14 +203,14 @@ cdef struct Client:
     uint64_t held_bytes             # by all of them
     int32_t protocol                # 2 or 3
     bint authenticated
-    User* user                      # null: `default`, of whom the group says nothing (authentication.pxd)
+    User* user                      # null: the user `default`, without stored rules (authentication.pxd)
     bint ready                      # stands in ClientSide.ready
     bint dirty                      # stands in ClientSide.dirty
     bint readable                   # the socket may hold bytes
     bint request_waits              # a parsed request that may not begin yet
-    bint stalled                    # what it has sent is not looked at while too much of it is under way
+    bint stalled                    # its input is not parsed, because it has too much under way
     bint closing                    # nothing more is read; closes once the output is sent
-    bint full                       # it takes no replies, and has sent as much as it may in the meantime
+    bint full                       # it reads no replies, and its buffered input has reached the limit
     int64_t taken_ns                # when it last took a part of a reply, or became full
     uint32_t database
     bint lingering                  # our side is shut down; what still comes is thrown away
@@ -188,11 +223,13 @@ cdef struct Client:
     uint32_t name_size
     char name[NAME_BYTES]
     char address[64]
+    char local_address[64]
     Vec[Subscription] subscriptions
-    bint tracking                   # it keeps what it reads, and hears when that changes
-    bint monitoring                 # it is shown what others ask for (monitors.pxd)
-    uint64_t monitored_to           # ... and has been, up to there
+    Tracking tracking
+    bint monitoring                 # it has sent MONITOR (monitors.pxd)
+    uint64_t monitored_to           # ... and has been shown the commands up to this position
     bint paused                     # its request waits for the end of a pause (pauses.pxd)
+    int64_t election_until_ns       # ... or for a leader, at most until then (sentinel.pxd); 0: it does not
     uint8_t hearing                 # Hearing
     Transaction transaction
     Client* next_dead
@@ -237,6 +274,10 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Number overfull                 # clients that were closed since they took no replies
         Number keys_found
         Number keys_absent
+        Number expired_keys             # that this member removed as a leader
+        Number error_replies
+        Number input_bytes
+        Number output_bytes
         Number passes                   # of a thread
         Number busy_ns                  # of a thread: time not slept
     cdef cppclass FrontGauges(FrontNumbers[atomic[uint64_t]]):
@@ -249,6 +290,9 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
     cdef cppclass FrontOrders:
         atomic[int64_t] paused_until_ns     # CLOCK_MONOTONIC
         atomic[bint] pauses_reads
+        atomic[int64_t] sampled_ns
+        atomic[int64_t] sampled_commands
+        atomic[int64_t] commands_per_s
 
     cdef cppclass SideThread:
         Queue arrivals
@@ -260,6 +304,20 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         atomic[uint32_t] quiet
         atomic[Blob*] places
         Queue news
+
+    # Opaque here: their headers are slow to compile, so only the modules that use them include them.
+    cdef cppclass Audience:
+        pass
+    cdef cppclass Directory:
+        pass
+    cdef cppclass Listeners:
+        pass
+    cdef cppclass Monitors:
+        pass
+    cdef cppclass SlowCommands:
+        pass
+    cdef cppclass Statistics:
+        pass
 
     cdef cppclass FrontInbox:
         Queue queue
@@ -278,58 +336,6 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
     bint op_last_holder(uint32_t* holders) noexcept
     void note_abandoned(uint32_t* count) noexcept
     uint32_t count_abandoned(const uint32_t* count) noexcept
-
-
-cdef extern from "tenure/_redis/connections/audience.hpp" namespace "tenure" nogil:
-    cdef cppclass Listeners:
-        pass
-    cdef cppclass Audience:
-        atomic[uint32_t] news
-        atomic[uint32_t] trackers
-    ctypedef void (*ForListeners)(void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept
-    ctypedef void (*ForAudience)(void* context, const char* name, size_t size, uint64_t count) noexcept
-    Listeners* listeners_new() noexcept
-    void listeners_free(Listeners* listeners) noexcept
-    bint listeners_add(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
-    void listeners_remove(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
-    void listeners_each(
-        const Listeners* listeners, uint32_t kind, const char* name, size_t size, ForListeners call, void* context) noexcept
-    bint listeners_has(Listeners* listeners, uint32_t kind, const char* name, size_t size, const void* client) noexcept
-    void listeners_clear(Listeners* listeners, uint32_t kind) noexcept
-    size_t listeners_forget(Listeners* listeners, uint32_t kind, const char* name, size_t size) noexcept
-    size_t listeners_leave(Listeners* listeners, uint32_t kind, const void* client) noexcept
-    Audience* audience_new() noexcept
-    void audience_free(Audience* audience) noexcept
-    bint audience_set(
-        Audience* audience, uint64_t member, uint32_t kind, const char* name, size_t size, uint32_t count) noexcept
-    bint audience_change(
-        Audience* audience, uint64_t own, uint32_t kind, const char* name, size_t size, int32_t change) noexcept
-    void audience_forget(Audience* audience, uint64_t member) noexcept
-    void audience_each(
-        Audience* audience, uint32_t kind, const char* name, size_t size, ForAudience call, void* context) noexcept
-    bint audience_tell(Audience* audience, uint64_t own, bint all, Vec[char]* out) noexcept
-
-
-cdef extern from "tenure/_redis/connections/slowlog.hpp" namespace "tenure" nogil:
-    cdef cppclass SlowCommands:
-        pass
-    SlowCommands* slow_commands_new() noexcept
-    void slow_commands_free(SlowCommands* slow) noexcept
-    void slow_commands_note(SlowCommands* slow, const char* entry, size_t size) noexcept
-    size_t slow_commands_count(SlowCommands* slow) noexcept
-    void slow_commands_clear(SlowCommands* slow) noexcept
-    bint slow_commands_tell(SlowCommands* slow, size_t most, Vec[char]* out) noexcept
-
-
-cdef extern from "tenure/_redis/connections/monitors.hpp" namespace "tenure" nogil:
-    cdef cppclass Monitors:
-        atomic[uint32_t] watching
-    Monitors* monitors_new() noexcept
-    void monitors_free(Monitors* monitors) noexcept
-    void monitors_note(Monitors* monitors, const char* line, size_t size) noexcept
-    uint64_t monitors_join(Monitors* monitors) noexcept
-    void monitors_leave(Monitors* monitors) noexcept
-    bint monitors_tell(Monitors* monitors, uint64_t* at, Vec[char]* out) noexcept
 
 
 cdef struct ClientSide:
@@ -359,16 +365,22 @@ cdef struct ClientSide:
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     int64_t now_ms                  # the group's time when the pass began
     Listeners* listeners            # of its clients
-    uint64_t tracked                # keys that they keep (tracking.pyx)
+    uint64_t tracked                # keys that are registered for its clients (tracking.pyx)
     uint64_t users_version          # of the group's users, as this side knows them (authentication.pyx)
-    int64_t users_looked_at         # the applied index at which it last looked for another; at first nobody's
+    int64_t users_looked_at         # the applied index at which it last checked for a newer version
     Blob* places                    # a table of `addresses.pyx`, the newest that came here; one reference
     Place leader                    # the last one whose place was known; port 0: none yet
     uint64_t keys_found
     uint64_t keys_absent
+    Vec[Client*] broadcasts         # its clients that track by prefix
+    Vec[Client*] subscribing        # its clients that record `Transaction.missed`
+    Statistics* statistics          # any thread reads them
+    const Command* commands         # the first row of the table, from which `statistics` counts
+    const Command* turn[COMMANDS_PER_PASS]      # what the client that is being served has begun in this pass
+    uint32_t turn_count
 
 cdef struct Front:
-    # The op side, and what all sides share and nobody changes. The loop's alone, but for the latter.
+    # The op side, which only the loop touches, and the constants that all sides share.
     FrontConfig config
     char* password                  # owned copies of what the configuration points to
     uint32_t holders                # the host, and Python objects that read its numbers
@@ -403,6 +415,9 @@ cdef struct Front:
     SlowCommands* slow              # any thread
     Monitors* monitors              # any thread
     FrontOrders* orders             # any thread
+    Directory* directory            # any thread
+    uint64_t mark_secret            # random: tells this front end's author marks from all others (tracking.pxd)
+    uint64_t author                 # the client whose marked changes are being applied; 0: none of this front end's
     uint32_t audience_kind          # of data frames: who listens to what at the other members
     uint32_t audience_told          # `news` of it
     Vec[char] news                  # messages of this pass (subscriptions.pyx)
@@ -416,8 +431,16 @@ cdef struct Front:
     uint64_t next_client_id
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     OpList timed                    # without an outcome, by deadline
-    OpList blocked                  # those that have none, as they came
+    OpList blocked                  # blocking ops, which have no deadline, in order of arrival
     uint32_t abandoned              # how many clients of threads went while they were blocked (`note_abandoned`)
     uint32_t abandoned_seen
     ReadBatch* reads                # of this pass; null: none yet
     ReadBatch* reads_again          # found no leader; asked for anew with the next tick
+
+
+cdef inline void remove_client(Vec[Client*]* clients, const Client* c) noexcept nogil:
+    cdef size_t i
+    for i in range(clients.size):
+        if clients.data[i] == c:
+            clients.remove(i)
+            return

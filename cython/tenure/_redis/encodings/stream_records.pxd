@@ -98,6 +98,8 @@ cdef Key name_in(const Element* element) noexcept nogil         # of a group or 
 
 # False: the key holds something else, and the reply says so.
 cdef bint stream_open(Stream* s, Call* c, Key key) noexcept nogil
+# The same, counted as a hit or a miss in a command that writes, too.
+cdef bint stream_read(Stream* s, Call* c, Key key) noexcept nogil
 cdef bint record_find(const Stream* s, const RecordKey* key, Element* element) noexcept nogil
 cdef uint64_t records_below(const Stream* s, const RecordKey* key) noexcept nogil
 cdef uint64_t records_count(const Stream* s, const RecordKey* prefix) noexcept nogil    # that begin so

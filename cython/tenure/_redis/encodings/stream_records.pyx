@@ -5,7 +5,9 @@ from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport changed, find_key, find_typed, parse_unsigned, say_array, say_bulk, say_error
+from tenure._redis.call cimport (
+    FLAG_READ, changed, find_key, find_typed, parse_unsigned, read_key, say_array, say_bulk, say_error,
+)
 from tenure._redis.keyspace_events cimport announce
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_element, put_element
@@ -165,6 +167,12 @@ cdef bint stream_open(Stream* s, Call* c, Key key) noexcept nogil:
     if not refused and record_find(s, &head, &element):
         memcpy(&s.head, element.value.bytes, sizeof(StreamHead))
     return not refused
+
+
+cdef bint stream_read(Stream* s, Call* c, Key key) noexcept nogil:
+    if not c.command.flags & FLAG_READ:
+        read_key(c, key)
+    return stream_open(s, c, key)
 
 
 cdef bint record_find(const Stream* s, const RecordKey* key, Element* element) noexcept nogil:

@@ -1,0 +1,13 @@
+"""What a parsed request goes through: the checks, the choice of where it runs, and the statistics. The client's thread.
+
+A read under the lease is answered at once, after a fence of its own. Whatever has to wait becomes an op (`replies.pyx`).
+A client's commands run in order, but its writes follow each other into the log without waiting for replies.
+"""
+
+from libc.stdint cimport uint32_t
+
+from tenure._redis.connections.types cimport Client, ClientSide
+from tenure._store.node cimport Key
+
+# False: the request has to wait, and the caller offers it again later.
+cdef bint handle_request(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil

@@ -1,0 +1,207 @@
+"""See `dispatch.pxd`."""
+
+from libc.stdint cimport int32_t, uint32_t
+from libc.stdio cimport snprintf
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.fence cimport fence
+from tenure._net.resp cimport resp_is
+from tenure._redis.blocked cimport asks_to_wait
+from tenure._redis.call cimport FLAG_MAY_READ, FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, Command
+from tenure._redis.connections.client_commands cimport end_client
+from tenure._redis.connections.monitor_lines cimport monitors_watched
+from tenure._redis.connections.monitors cimport show_request
+from tenure._redis.connections.pauses cimport is_paused
+from tenure._redis.connections.reading cimport READING_DONE, READING_ENDED, Reading, read_here, value_bytes_of
+from tenure._redis.connections.replies cimport op_new, op_read, op_write, say_in_turn
+from tenure._redis.connections.rights cimport is_forbidden, request_of
+from tenure._redis.connections.say cimport error, is_word
+from tenure._redis.connections.sentinel cimport awaits_election
+from tenure._redis.connections.session cimport session_execute
+from tenure._redis.connections.statistics cimport (
+    COUNT_CALLS, COUNT_FAILED, COUNT_REJECTED, count_command, count_error, count_up,
+)
+from tenure._redis.connections.tracking cimport choose_caching, may_cache, track_leader_read, track_read
+from tenure._redis.connections.transactions cimport break_transaction, collect, is_collecting, transact, write_marked
+from tenure._redis.connections.types cimport (
+    HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CLIENT, SESSION_DISCARD,
+    SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_QUIT, SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH,
+    SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
+)
+from tenure._redis.execute cimport check_request
+from tenure._redis.table cimport arity_fits, command_of
+from tenure._store.node cimport Key
+
+cdef enum Admission:
+    REQUEST_WAITS               # for what its client has under way, or for the end of a pause
+    REQUEST_REJECTED
+    REQUEST_QUEUED              # until EXEC
+    REQUEST_BEGUN
+
+
+cdef bint refuse_memory(ClientSide* s, Client* c) noexcept nogil:
+    end_client(s, c)
+    return True
+
+
+cdef bint begin_read(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef Op* op = op_new(s, c, OP_IS_READ, command)
+    if op == NULL:
+        return refuse_memory(s, c)
+    op.database = c.database
+    op.tracked = may_cache(c, command)
+    op_read(op, arguments, count)
+    return True
+
+
+cdef bint begin_write(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Has the leader evaluate the command, even one that only reads."""
+    cdef bint blocks = asks_to_wait(command, arguments, count)
+    cdef Blob* request
+    cdef Op* op
+    if c.tracking.flags & TRACKING_NOLOOP and not blocks and not (
+            command.flags & (FLAG_READ | FLAG_WHILE_PAUSED | FLAG_NO_MULTI)):
+        return write_marked(s, c, command, arguments, count) or refuse_memory(s, c)
+    request = request_of(c, command, c.database, arguments, count)
+    op = op_new(s, c, OP_IS_WRITE, command) if request != NULL else NULL
+    if op == NULL:
+        blob_release(request)
+        return refuse_memory(s, c)
+    op.blocks = c.blocked = blocks
+    if may_cache(c, command):
+        track_leader_read(op, command, arguments, count)
+    op_write(op, request, value_bytes_of(s, command, c.database, arguments, count))
+    return True
+
+
+cdef bint execute_read_here(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Under the lease, if there is one. False: it has to be confirmed otherwise."""
+    cdef Reading reading
+    if fence(s.front.member.lease, s.front.member.applied) < 0:
+        s.gauges.lease_misses.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+        return False
+    if may_cache(c, command):
+        track_read(s, c, command, arguments, count)
+    reading = read_here(s, c, command, c.database, arguments, count)
+    if reading == READING_DONE:
+        count_up(&s.gauges.lease_hits, 1)
+        return True
+    if reading == READING_ENDED:
+        if command.flags & FLAG_READ:
+            s.gauges.ended_keys.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+        return begin_write(s, c, command, arguments, count)
+    return refuse_memory(s, c)
+
+
+cdef bint execute_session(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """False: it has to wait for what this client has under way."""
+    cdef int32_t session = command.session
+    cdef bint waits
+    if session == SESSION_MULTI or session == SESSION_EXEC or session == SESSION_DISCARD or session == SESSION_WATCH or (
+            session == SESSION_UNWATCH):
+        return transact(s, c, command, arguments, count, &waits) and not waits or (not waits and refuse_memory(s, c))
+    if session == SESSION_CLIENT and count == 3 and is_word(&arguments[1], b"caching"):
+        # clients send this before every read that they cache, so it must not hold a pipeline up
+        return say_in_turn(s, c, choose_caching(c, &arguments[2])) or refuse_memory(s, c)
+    if c.ops or (session == SESSION_SENTINEL and awaits_election(s, c, &arguments[1])):
+        return False
+    return session_execute(s, c, command, arguments, count) or refuse_memory(s, c)
+
+
+cdef Admission reject(ClientSide* s, Client* c, const char* why) noexcept nogil:
+    if not error(&c.output, why):
+        refuse_memory(s, c)
+    return REQUEST_REJECTED
+
+
+cdef Admission reject_while_subscribed(ClientSide* s, Client* c, const Command* command) noexcept nogil:
+    cdef char text[256]
+    snprintf(
+        text, sizeof(text), b"ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed "
+        b"in this context", command.name)
+    return reject(s, c, text)
+
+
+cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Checks a request, and queues or begins it. `command` is null if it is unknown."""
+    cdef bint wrong = command == NULL or not arity_fits(command, count) or (
+        command.run == NULL and not command.flags & FLAG_SESSION)
+    cdef char refusal[256]
+    cdef bint may = c.authenticated or (command != NULL and (
+        command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT))
+    if c.blocked or c.transaction.finishing != NULL or ((wrong or not may) and c.ops):
+        return REQUEST_WAITS
+    if wrong and check_request(arguments, count, &c.output) == NULL:
+        break_transaction(c)
+        if command == NULL:
+            # Browsers can be made to send these to a port of their owner's machine.
+            c.closing = resp_is(arguments[0].bytes, arguments[0].size, b"post") or resp_is(
+                arguments[0].bytes, arguments[0].size, b"host:")
+        return REQUEST_REJECTED
+    if not may:
+        return reject(s, c, b"NOAUTH Authentication required.")
+    if c.user != NULL and is_forbidden(c, command, arguments, count, refusal):
+        break_transaction(c)
+        return REQUEST_WAITS if c.ops else reject(s, c, refusal)
+    if c.protocol == 2 and c.subscriptions.size and not command.flags & FLAG_PUBSUB and command.session != SESSION_PING and (
+            command.session != SESSION_QUIT and command.session != SESSION_RESET):
+        return reject_while_subscribed(s, c, command)
+    # relaxed: a client may be served for a moment after the pause began
+    if s.front.orders.paused_until_ns.load(memory_order_relaxed) and is_paused(s, c, command):
+        return REQUEST_WAITS
+    c.last_command = command
+    if is_collecting(c, command):
+        if not collect(s, c, command, arguments, count):
+            refuse_memory(s, c)
+        return REQUEST_QUEUED
+    return REQUEST_BEGUN if execute(s, c, command, arguments, count) else REQUEST_WAITS
+
+
+cdef bint execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """False: the request has to wait for what this client has under way."""
+    if command.flags & FLAG_SESSION:
+        return execute_session(s, c, command, arguments, count)
+    if c.ops and asks_to_wait(command, arguments, count):
+        return False                    # a blocking command could overtake an earlier one that is sent again (ops.pyx)
+    if command.flags & FLAG_READ:
+        if c.ops == 0 and execute_read_here(s, c, command, arguments, count):
+            return True
+        if c.ops == 0 or c.ops_kind == OP_IS_READ:
+            return begin_read(s, c, command, arguments, count)
+        return begin_write(s, c, command, arguments, count)      # follows the client's writes to the leader
+    if command.flags & FLAG_MAY_READ and c.ops == 0 and execute_read_here(s, c, command, arguments, count):
+        return True
+    return (c.ops == 0 or c.ops_kind == OP_IS_WRITE) and begin_write(s, c, command, arguments, count)
+
+
+cdef bint handle_request(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    """Admits a request, counts it, and applies CLIENT REPLY and CLIENT CACHING. False: it has to wait."""
+    cdef const Command* command = command_of(arguments, count)
+    cdef size_t begin = c.output.size
+    cdef Admission admission
+    if c.hearing == HEARS_BUT_NEXT:
+        c.hearing = HEARS_BUT_THIS
+    admission = admit(s, c, command, arguments, count)
+    if admission == REQUEST_WAITS:
+        return False
+    if admission == REQUEST_BEGUN:
+        count_command(s, command, COUNT_CALLS, 1)
+        s.turn[s.turn_count] = command
+        s.turn_count += 1
+    count_error(s, c, begin, command, COUNT_FAILED if admission == REQUEST_BEGUN else COUNT_REJECTED)
+    count_up(&s.gauges.commands, 1)
+    if c.hearing:
+        # the confirmations of SUBSCRIBE and its relatives are messages, not replies
+        if not (admission == REQUEST_BEGUN and command.session and command.flags & FLAG_PUBSUB):
+            c.output.size = min(c.output.size, begin)
+        c.hearing = HEARS_ALL if c.hearing == HEARS_BUT_THIS else c.hearing
+    if c.tracking.flags and not c.transaction.open and (command == NULL or command.session != SESSION_CLIENT):
+        c.tracking.flags &= ~TRACKING_CACHING
+    if monitors_watched(s.front.monitors) and c.authenticated:
+        show_request(s, c, arguments, count)
+    return True

@@ -1,0 +1,14 @@
+"""INFO: the state and the statistics of this member, under the names that dashboards for Redis read. Any thread."""
+
+from libc.stdint cimport int64_t, uint32_t
+
+from tenure._redis.connections.types cimport Client, ClientSide, Front
+from tenure._store.node cimport Key
+
+cdef bint info(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil       # False without memory
+cdef void reset_statistics(const Front* f) noexcept nogil       # CONFIG RESETSTAT
+cdef int64_t max_memory(const Front* f) noexcept nogil
+
+cdef inline const char* server_version() noexcept nogil:
+    """The version of Redis whose commands these are."""
+    return b"7.0.15"
