@@ -118,7 +118,7 @@ cdef void store_listen_no_more(Store* s, const void* listener) noexcept nogil:
             return
 
 
-cdef inline bint wants_keys(const Listener* listener) noexcept nogil:
+cdef inline bint tracks_keys(const Listener* listener) noexcept nogil:
     return listener.wants_keys != NULL and listener.wants_keys(listener.self)
 
 
@@ -127,7 +127,7 @@ cdef void store_replaced(Store* s) noexcept nogil:
     cdef size_t i
     none.bytes, none.size = b"", 0
     for i in range(s.listeners.size):
-        if wants_keys(&s.listeners.data[i]):
+        if tracks_keys(&s.listeners.data[i]):
             s.listeners.data[i].touch(s.listeners.data[i].self, none, True)
 
 
@@ -171,7 +171,7 @@ cdef void tell(Store* s, const char* entry, uint64_t size) noexcept nogil:
     """Reports an applied entry to the listeners."""
     cdef size_t i
     for i in range(s.listeners.size):
-        if wants_keys(&s.listeners.data[i]):
+        if tracks_keys(&s.listeners.data[i]):
             tell_keys_and_messages(&s.listeners.data[i], entry, size)
         else:
             tell_messages(&s.listeners.data[i], entry, size)
