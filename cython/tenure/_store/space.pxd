@@ -89,3 +89,5 @@ cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
 cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 # Give memory of up to `limit` emptied slabs back to the machine; whether there are more.
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
+# What a block of so many bytes takes.
+cdef uint64_t space_room(uint64_t bytes) noexcept nogil

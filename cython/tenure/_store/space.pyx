@@ -58,6 +58,12 @@ cdef inline uint64_t bytes_of(uint32_t size) noexcept nogil:
     return (<uint64_t>(9 + (above & 7))) << (7 + (above >> 3))
 
 
+cdef uint64_t space_room(uint64_t bytes) noexcept nogil:
+    if bytes > LARGEST_SHARED:
+        return (bytes + SLAB_BYTES - 1) // SLAB_BYTES * SLAB_BYTES
+    return bytes_of(size_of(bytes))
+
+
 # ------------------------------------------------------------------------------------------------------------- slabs
 
 cdef inline void list_slab(Space* s, uint32_t number) noexcept nogil:
