@@ -11,10 +11,10 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.lists cimport push_one
 from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, piece_bytes
 from tenure._redis.encodings.rdb cimport (
-    FOOT_BYTES, NEWEST_VERSION, PAYLOAD_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS, VALUE_LIST,
+    FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS, VALUE_LIST,
     VALUE_LIST_PACKED, VALUE_SCORES, VALUE_SCORES_PACKED, VALUE_SET, VALUE_SET_PACKED, VALUE_STREAM, VALUE_STREAM_2,
-    VALUE_STREAM_3, VALUE_STRING, Reading, Value, Writing, checksum, read_length, read_little, read_string, reading_begin,
-    reading_release, write_bytes, write_length, write_string,
+    VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, VALUE_STRING, Reading, Value, Writing, checksum, payload_version,
+    read_length, read_little, read_string, reading_begin, reading_release, write_bytes, write_length, write_string,
 )
 from tenure._redis.encodings.rdb_streams cimport stream_read, stream_write
 from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
@@ -217,7 +217,7 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
         return read_list_nodes(r, t)
     if kind == VALUE_HASH_PACKED or kind == VALUE_SCORES_PACKED or kind == VALUE_SET_PACKED:
         return read_listpack(r, t, kind)
-    if kind == VALUE_STREAM or kind == VALUE_STREAM_2 or kind == VALUE_STREAM_3:
+    if kind in (VALUE_STREAM, VALUE_STREAM_2, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5):
         t.count = 1
         memset(&s, 0, sizeof(s))
         s.call = t.call
@@ -271,15 +271,12 @@ cdef bint take_options(Call* c, Options* o) noexcept nogil:
     return True
 
 
-cdef bint is_whole(Key payload) noexcept nogil:
-    cdef const char* foot = payload.bytes + payload.size - FOOT_BYTES
-    cdef uint64_t sum_
-    cdef uint32_t version = 0
-    if payload.size <= FOOT_BYTES:
+cdef bint is_readable(Key payload) noexcept nogil:
+    """Whether the checksum is right, and the payload's type is not one of Valkey's own."""
+    cdef int version = payload_version(payload)
+    if version < 0 or payload.size == FOOT_BYTES:
         return False
-    memcpy(&version, foot, 2)
-    memcpy(&sum_, foot + 2, 8)
-    return version <= NEWEST_VERSION and checksum(payload.bytes, payload.size - 8) == sum_
+    return version < FIRST_VALKEY_VERSION or <unsigned char>payload.bytes[0] <= VALUE_STREAM_3
 
 
 cdef void restore(Call* c) noexcept nogil:
@@ -295,7 +292,7 @@ cdef void restore(Call* c) noexcept nogil:
     if o.ttl_ms < 0:
         say_error(c, b"ERR Invalid TTL value, must be >= 0")
         return
-    if not is_whole(payload):
+    if not is_readable(payload):
         say_error(c, b"ERR DUMP payload version or checksum are wrong")
         return
     payload.size -= FOOT_BYTES

@@ -19,8 +19,8 @@ from tenure._redis.call cimport (
     say_nil, say_ok, say_set, say_simple, say_text,
 )
 from tenure._redis.encodings.rdb cimport (
-    FOOT_BYTES, PAYLOAD_VERSION, Reading, Writing, checksum, read_bytes, read_string, reading_begin, reading_release,
-    write_bytes, write_string,
+    FOOT_BYTES, PAYLOAD_VERSION, Reading, Writing, checksum, payload_version, read_bytes, read_string, reading_begin,
+    reading_release, write_bytes, write_string,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.patterns cimport pattern_fits
@@ -461,17 +461,6 @@ cdef void dump(Call* c) noexcept nogil:
     w.bytes.release()
 
 
-cdef bint is_whole(Key payload) noexcept nogil:
-    cdef uint64_t sum_
-    cdef unsigned char version
-    if payload.size < FOOT_BYTES:
-        return False
-    version = <unsigned char>payload.bytes[payload.size - 10]
-    memcpy(&sum_, payload.bytes + payload.size - 8, 8)
-    return version <= PAYLOAD_VERSION and payload.bytes[payload.size - 9] == 0 and sum_ == checksum(
-        payload.bytes, payload.size - 8)
-
-
 cdef bint restore_all(Call* c, Interpreter* i, Reading* r, bint replace) noexcept nogil:
     cdef const uint8_t* sign
     cdef Key code, name
@@ -503,7 +492,7 @@ cdef void restore(Call* c) noexcept nogil:
     if c.count == 4 and not replace and not flushes and not is_word(c.arguments[3], b"append"):
         say_error(c, b"ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
         return
-    if not is_whole(payload):
+    if payload_version(payload) < 0:
         say_error(c, b"ERR DUMP payload version or checksum are wrong")
         return
     i = interpreter_for(c)

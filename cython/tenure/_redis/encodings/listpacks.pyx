@@ -76,6 +76,23 @@ cdef Key piece_bytes(Piece* piece) noexcept nogil:
     return bytes
 
 
+def elements_of(bytes listpack not None) -> list[bytes]:
+    """All elements, with numbers as text. Raises ValueError if the listpack is damaged."""
+    cdef Key whole, element
+    cdef Piece piece
+    cdef Reading r
+    whole.bytes = listpack
+    whole.size = <uint32_t>len(listpack)
+    elements = []
+    listpack_begin(&r, whole)
+    while listpack_next(&r, &piece):
+        element = piece_bytes(&piece)
+        elements.append(element.bytes[:element.size])
+    if r.bad or r.at != r.end:
+        raise ValueError("a listpack is damaged")
+    return elements
+
+
 # ------------------------------------------------------------------------------------------------------------- writing
 
 cdef void write_size(Writing* w, uint64_t size) noexcept nogil:

@@ -25,11 +25,13 @@ cdef enum Value:
     VALUE_LIST_PACKED = 18
     VALUE_STREAM_2 = 19
     VALUE_SET_PACKED = 20
-    VALUE_STREAM_3 = 21
+    VALUE_STREAM_3 = 21         # the last type that Redis and Valkey share
+    VALUE_STREAM_4 = 26
+    VALUE_STREAM_5 = 27
 
 cdef enum:
     PAYLOAD_VERSION = 10        # Redis 7.0
-    NEWEST_VERSION = 11         # 7.2
+    FIRST_VALKEY_VERSION = 80   # Valkey 9
     FOOT_BYTES = 10             # the version, and a checksum
 
 cdef struct Reading:
@@ -56,3 +58,6 @@ cdef void write_length(Writing* w, uint64_t length) noexcept nogil
 cdef void write_string(Writing* w, Key bytes) noexcept nogil
 
 cdef uint64_t checksum(const char* bytes, uint64_t size) noexcept nogil
+
+# The version of a payload; -1 if its checksum is wrong. Any version is read: new ones add types and keep the old ones.
+cdef int payload_version(Key payload) noexcept nogil

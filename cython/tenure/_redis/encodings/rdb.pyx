@@ -28,11 +28,25 @@ cdef void fill_remainders() noexcept nogil:
 fill_remainders()
 
 
-cdef uint64_t checksum(const char* bytes, uint64_t size) noexcept nogil:
-    cdef uint64_t value = 0, i
+cdef uint64_t continue_checksum(uint64_t value, const char* bytes, uint64_t size) noexcept nogil:
+    cdef uint64_t i
     for i in range(size):
         value = remainders[(value ^ <uint8_t>bytes[i]) & 0xFF] ^ value >> 8
     return value
+
+
+cdef uint64_t checksum(const char* bytes, uint64_t size) noexcept nogil:
+    return continue_checksum(0, bytes, size)
+
+
+cdef int payload_version(Key payload) noexcept nogil:
+    cdef uint64_t stored
+    cdef int version = 0
+    if payload.size < FOOT_BYTES:
+        return -1
+    memcpy(&version, payload.bytes + payload.size - FOOT_BYTES, 2)
+    memcpy(&stored, payload.bytes + payload.size - 8, 8)
+    return version if checksum(payload.bytes, payload.size - 8) == stored else -1
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
@@ -202,7 +216,25 @@ cdef void write_string(Writing* w, Key bytes) noexcept nogil:
     write_bytes(w, bytes.bytes, bytes.size)
 
 
-def sealed(bytes value) -> bytes:
-    """With the version and the checksum that belong behind it: for tests that damage what is before them."""
+# ---------------------------------------------------------------------------------------------------------- for Python
+
+def crc64(bytes data not None, uint64_t previous=0) -> int:
+    """The checksum of RDB, continued from that of the preceding bytes."""
+    return continue_checksum(previous, data, len(data))
+
+
+def decompress(bytes data not None, uint64_t size) -> bytes:
+    """The `size` bytes that LZF compressed to `data`. Raises ValueError if it is damaged."""
+    cdef const uint8_t* begin = data
+    cdef bytearray result
+    if size <= 88 * <uint64_t>len(data):       # three bytes stand for 264 at most
+        result = bytearray(size)
+        if unpack(begin, begin + len(data), result, size):
+            return bytes(result)
+    raise ValueError("a compressed string is damaged")
+
+
+def sealed(bytes value not None) -> bytes:
+    """A payload for RESTORE: an encoded value, followed by the version and the checksum."""
     cdef bytes versioned = value + PAYLOAD_VERSION.to_bytes(2, "little")
     return versioned + int(checksum(versioned, len(versioned))).to_bytes(8, "little")

@@ -9,7 +9,8 @@ from tenure._redis.encodings.listpacks cimport (
     Piece, listpack_begin, listpack_end, listpack_next, listpack_number, listpack_put, listpack_put_number, piece_bytes,
 )
 from tenure._redis.encodings.rdb cimport (
-    VALUE_STREAM, VALUE_STREAM_3, read_length, read_little, read_string, write_bytes, write_length, write_string,
+    VALUE_STREAM, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, read_length, read_little, read_string, write_bytes,
+    write_length, write_string,
 )
 from tenure._redis.encodings.stream_records cimport (
     CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, HELD_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey,
@@ -252,7 +253,7 @@ cdef bint read_consumer(
     cdef uint64_t count
     consumer.number = group.consumers
     consumer.seen_ms = time_of_date(s.call, <int64_t>read_little(r, 8))
-    if kind == VALUE_STREAM_3:
+    if kind >= VALUE_STREAM_3:
         read_little(r, 8)       # when it was last given something
     group.consumers += 1
     count = read_length(r)
@@ -299,8 +300,28 @@ cdef bint read_group(Reading* r, Stream* s, Value kind, bint applies) noexcept n
     while room and count and not r.bad:
         room = read_consumer(r, s, &group, &all, kind, applies)
         count -= 1
+    if room and kind >= VALUE_STREAM_5 and read_length(r) != 0:
+        r.bad = True            # pending entries without a consumer (XNACK), which the store cannot represent
     all.release()
     return room and (not applies or group_put(s, name, &group))
+
+
+cdef void skip_producers(Reading* r) noexcept nogil:
+    """Skip what XADD IDMP remembers: two settings, the recent messages of each producer, and two counters."""
+    cdef uint64_t producers, messages
+    read_length(r)
+    read_length(r)
+    producers = read_length(r)
+    while producers and not r.bad:
+        read_string(r)
+        messages = read_length(r)
+        while messages and not r.bad:
+            read_string(r)
+            read_id(r)
+            messages -= 1
+        producers -= 1
+    read_length(r)
+    read_length(r)
 
 
 cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil:
@@ -323,4 +344,6 @@ cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept 
     while room and count and not r.bad:
         room = read_group(r, s, kind, applies)
         count -= 1
+    if room and kind >= VALUE_STREAM_4:
+        skip_producers(r)
     return room and (not applies or head_put(s))
