@@ -39,6 +39,14 @@ def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None
     return answer
 
 
+def connection_to(address: str, timeout: float, tls: ssl.SSLContext | None) -> http.client.HTTPConnection:
+    """A connection to an admin endpoint, which opens on first use; by HTTPS with `tls`."""
+    host, port = split_address(address)
+    if tls is None:
+        return http.client.HTTPConnection(host, port, timeout=timeout)
+    return http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
+
+
 def exchange(
     address: str,
     method: str,
@@ -57,11 +65,7 @@ def exchange(
         OutcomeUnknown: no answer, or none that tells, to one that may have changed something.
         ProtocolError: what answered is no member of ours.
     """
-    host, port = split_address(address)
-    if tls is None:
-        connection = http.client.HTTPConnection(host, port, timeout=timeout)
-    else:
-        connection = http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
+    connection = connection_to(address, timeout, tls)
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     body = None
     if request is not None:

@@ -74,7 +74,7 @@ class MemberControl:
         """Add, promote, demote or remove; returns the membership that the change made."""
         changes, admins = wire.changes_of(request)
         timeout = wire.timeout_of(request)
-        with self._operation() as engine:
+        with self.operation() as engine:
             logger.info(
                 "%s asks for: %s",
                 who,
@@ -105,7 +105,7 @@ class MemberControl:
         """Take a snapshot of this member's state; returns the index that it covers."""
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
-        with self._operation() as engine:
+        with self.operation() as engine:
             logger.info("%s asks for a snapshot", who, extra={"event": "snapshot_asked", "who": who})
             return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
 
@@ -137,7 +137,8 @@ class MemberControl:
             self._slots.release()
 
     @contextlib.contextmanager
-    def _operation(self) -> Iterator[Members]:
+    def operation(self) -> Iterator[Members]:
+        """The engine, for one of the few operations that may run at a time."""
         engine = self._engine
         if not isinstance(engine, Members):
             raise wire.HttpRefusal(f"{type(engine).__name__} cannot do that", http_code="unsupported")

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import hmac
+import ipaddress
 import json
 import logging
 import os
@@ -338,9 +339,11 @@ class AdminHandler(BaseHTTPRequestHandler):
             logger.exception("%s %s failed", method, path)
             self._answer_json(500, {"error": {"code": "error", "message": "see the log", "retryable": False}})
         else:
-            self._answer_json(200, answer)
+            if answer is not None:
+                self._answer_json(200, answer)
 
-    def _operation(self, method: str, path: str, body: bytes) -> Mapping[str, Any]:
+    def _operation(self, method: str, path: str, body: bytes) -> Mapping[str, Any] | None:
+        """The answer to send; None if the operation has sent its own."""
         if path in ("/status", "/metrics", "/health"):
             raise wire.HttpRefusal(f"{method} is not for {path}", http_code="method_not_allowed")
         control = self.server.control
@@ -350,10 +353,11 @@ class AdminHandler(BaseHTTPRequestHandler):
             "/v1/members": control.members,
             "/v1/cluster": control.cluster,
         }
-        ordered: dict[str, Callable[[Mapping[str, Any], str], Mapping[str, Any]]] = {
+        ordered: dict[str, Callable[[Mapping[str, Any], str], Mapping[str, Any] | None]] = {
             "/v1/members": control.change_members,
             "/v1/transfer-leader": control.transfer_leader,
             "/v1/snapshot": control.take_snapshot,
+            "/v1/backup": lambda request, _: self._send_backup(control, request),
         }
         if method == "GET" and path in asked:
             return asked[path]()
@@ -375,6 +379,14 @@ class AdminHandler(BaseHTTPRequestHandler):
         answer = self.server.page.answer(path, wire.parse_body(body), self.client_address[0])
         with contextlib.suppress(OSError):  # the browser has left the page
             self._answer_json(200, answer)
+
+    def _send_backup(self, control: MemberControl, request: Mapping[str, Any]) -> None:
+        from tenure.admin.backup import send_backup  # needs compiled modules, which clients of this package do not
+
+        if self.server.token is None and not ipaddress.ip_address(self.server.server_name).is_loopback:
+            raise wire.HttpRefusal("backups over the network need an admin_token_file", http_code="forbidden")
+        with control.operation() as engine:
+            send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
         """The body, which is read before anything is refused: a client that still sends would miss the answer."""

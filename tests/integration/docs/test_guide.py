@@ -36,6 +36,7 @@ DOCUMENTS = [
     "docs/operations.md",
     "docs/admin-page.md",
     "docs/backup.md",
+    "docs/migration.md",
     "docs/redis.md",
     "docs/security.md",
     "docs/dynamodb.md",
@@ -120,7 +121,7 @@ def test_console_examples(document, place):
     typed = commands(found)
     if not typed:
         pytest.skip("no commands in it")
-    needed = [tool for tool in ("redis-cli", "curl", "aws") if re.search(rf"\b{tool}\b", "\n".join(typed))]
+    needed = [tool for tool in ("redis-cli", "redis-server", "curl", "aws") if re.search(rf"\b{tool}\b", "\n".join(typed))]
     missing = [tool for tool in needed if not shutil.which(tool)]
     if missing:
         pytest.skip(f"needs {missing}")
@@ -144,6 +145,10 @@ def test_console_examples(document, place):
         assert output.count("healthy: 127.0.0.1") == 3
     if document == "docs/backup.md":
         assert output.count("\ngreen\n") == 2  # in the restored cluster, and copied back from there
+    if document == "docs/migration.md":
+        assert output.count(" 0 not copied, 0 different\n") == 5
+        assert "\nblue\n" in output
+        assert "\nlarge\n" in output
     if document == "docs/operations.md":
         # after a lost disk, after every member was restarted, in the new cluster, and on who joined it
         assert output.count("\ngreen\n") == 4

@@ -1,0 +1,119 @@
+"""POST /v1/backup: a member streams a backup of its cluster, and a client saves it to a file."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import io
+import json
+import logging
+from typing import IO, TYPE_CHECKING, Any
+
+from tenure.admin import wire
+from tenure.admin.client import MAX_BYTES, SLACK_S, ask_status, connection_to
+from tenure.engine.native import NativeEngine
+from tenure.errors import ProtocolError, TenureError
+from tenure.migration.backup import CHUNK_BYTES, SNAPSHOT_S, Backup, Manifest, verify
+from tenure.migration.files import new_file
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from http.server import BaseHTTPRequestHandler
+    from pathlib import Path
+
+logger = logging.getLogger("tenure.admin")
+
+CONTENT_TYPE = "application/zip"
+STALL_S = 60.0  # for a client to accept the next part of the archive
+
+
+class ResponseBody(io.RawIOBase):
+    """The body of a response that may take as long as it keeps making progress."""
+
+    def __init__(self, handler: BaseHTTPRequestHandler, allow: Callable[[float], None]) -> None:
+        self._handler = handler
+        self._allow = allow
+
+    def writable(self) -> bool:
+        """Always."""
+        return True
+
+    def write(self, data: Any) -> int:
+        """Send bytes, and renew the request's time limit."""
+        self._allow(SNAPSHOT_S)
+        return self._handler.wfile.write(data)
+
+
+def send_backup(
+    handler: BaseHTTPRequestHandler, engine: object, request: Mapping[str, Any], allow: Callable[[float], None]
+) -> None:
+    """Answer an authorized request. `allow` sets the seconds after which the server hangs up on it."""
+    wire.fields(request, "timeout_s")
+    if not isinstance(engine, NativeEngine):
+        raise wire.HttpRefusal(f"{type(engine).__name__} cannot make backups", http_code="unsupported")
+    client, timeout_s = handler.client_address[0], wire.timeout_of(request)
+    logger.info("%s asks for a backup", client, extra={"event": "backup_asked", "who": client})
+    allow(timeout_s + SNAPSHOT_S)
+    backup = Backup(engine, timeout_s)
+    try:
+        handler.connection.settimeout(STALL_S)
+        handler.send_response(200)
+        handler.send_header("Content-Type", CONTENT_TYPE)
+        handler.send_header("Cache-Control", "no-store")
+        handler.send_header("Connection", "close")
+        handler.end_headers()
+        with io.BufferedWriter(ResponseBody(handler, allow), CHUNK_BYTES) as body:
+            backup.write(body)
+    except (OSError, TenureError) as error:  # too late for an error response; the client finds the archive incomplete
+        logger.warning("the backup for %s failed: %s", client, error)
+
+
+def save_backup(
+    addresses: Sequence[str],
+    path: Path,
+    *,
+    replace: bool,
+    timeout_s: float,
+    token: str | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> Manifest:
+    """Save a verified backup from the first of these admin addresses that delivers one."""
+    failures = []
+    with new_file(path, replace=replace) as file:
+        for address in addresses:
+            try:
+                return receive(download(address, timeout_s, token, tls), file)
+            except MigrationError as error:
+                failures.append(f"{address}: {error}")
+        raise MigrationError("no backup was made; " + "; ".join(failures))
+
+
+def receive(chunks: Iterator[bytes], file: IO[bytes]) -> Manifest:
+    """Replace the contents of `file` with a download, and verify it."""
+    file.seek(0)
+    file.truncate()
+    file.writelines(chunks)
+    try:
+        return verify(file, "the download")
+    except MigrationError as error:
+        raise MigrationError(f"{error} (see the member's log)") from error
+
+
+def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLContext | None) -> Iterator[bytes]:
+    """The bytes of one member's backup."""
+    headers = {"Content-Type": "application/json"} | ({} if token is None else {"Authorization": f"Bearer {token}"})
+    try:
+        # A member may be silent for minutes while it takes a snapshot, so first see whether it answers at all.
+        ask_status(address, timeout=max(timeout_s, SLACK_S), tls=tls)
+        with contextlib.closing(connection_to(address, timeout_s + SNAPSHOT_S, tls)) as connection:
+            connection.request("POST", "/v1/backup", json.dumps({"timeout_s": timeout_s}), headers)
+            with connection.getresponse() as response:
+                if response.status != 200:
+                    refusal = wire.error_from_json(json.loads(response.read(MAX_BYTES)))
+                    raise refusal or ProtocolError(f"it answers with status {response.status}")
+                while chunk := response.read(CHUNK_BYTES):
+                    yield chunk
+    except (OSError, ValueError, TenureError, http.client.HTTPException) as error:
+        raise MigrationError(str(error)) from error

@@ -1,0 +1,105 @@
+"""`tenure backup` and `tenure restore`.
+
+Exit codes: 0 done, 1 failed, 2 the command line is invalid.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
+from tenure.errors import TenureError
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.migration.backup import Manifest
+
+__all__ = ["backup", "restore"]
+
+MEMBER_ID = click.IntRange(1, 2**64 - 1)
+
+
+@click.command("backup")
+@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@click.option("--replace", is_flag=True, help="Replace FILE if it exists, once the new backup is complete.")
+@admin_options
+def backup(
+    file: Path,
+    *,
+    replace: bool,
+    addresses: tuple[str, ...],
+    ca: Path | None,
+    token_file: Path | None,
+    timeout: float,
+    as_json: bool,
+) -> None:
+    """Save all data of a running cluster to FILE. It contains every write that was acknowledged before the command."""
+    from tenure.admin.backup import save_backup
+
+    token, tls = read_token(token_file), trust(ca)
+    valid = client_of(addresses, None, None).addresses
+    facts = facts_of(
+        lambda: save_backup(valid, file, replace=replace, timeout_s=timeout, token=token, tls=tls), as_json
+    )
+    facts |= {"file": str(file), "bytes": file.stat().st_size}
+    if as_json:
+        echo_json(facts)
+    else:
+        click.echo("saved cluster {cluster} up to log index {index} in {file} ({bytes:,} bytes)".format_map(facts))
+
+
+@click.command("restore")
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
+@click.option("--cluster", metavar="NAME", help="The name of the new cluster. [default: the name in the backup]")
+@click.option("--id", "member_id", type=MEMBER_ID, metavar="ID", help="The member that uses DIRECTORY. [default: 1]")
+@click.option(
+    "--members",
+    metavar="ID,ID,...",
+    help="All members of the new cluster; restore the same FILE for each. [default: this member alone]",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+def restore(
+    file: Path, directory: Path, *, cluster: str | None, member_id: int | None, members: str | None, as_json: bool
+) -> None:
+    """Make the DIRECTORY of a member of a new cluster from the backup in FILE."""
+    from tenure.migration import backup as backups
+
+    # Three directories that were restored with --id alone would be three clusters, each accepting writes.
+    if (members is None) != (member_id is None):
+        raise click.UsageError("--id and --members belong together, as in --id 2 --members 1,2,3")
+    own = member_id or 1
+    voters = sorted({MEMBER_ID(one) for one in (members or "1").split(",")})
+    if own not in voters:
+        raise click.BadParameter(f"it must include this member, {own}", param_hint="--members")
+    facts = facts_of(lambda: backups.restore(file, directory, cluster=cluster, member_id=own, voters=voters), as_json)
+    facts |= {"cluster": cluster or facts["cluster"], "directory": str(directory), "member": own, "members": voters}
+    if as_json:
+        echo_json(facts)
+    else:
+        line = "restored the backup of {taken} to {directory}: member {member} of cluster {cluster}, members {members}"
+        click.echo(line.format_map(facts))
+
+
+def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
+    """What to print about the backup that `work` returns. A failure ends the process."""
+
+    def facts() -> dict[str, Any]:
+        try:
+            manifest = work()
+        except (MigrationError, OSError) as error:
+            raise TenureError(str(error)) from error
+        snapshots = manifest.snapshots
+        return {
+            "cluster": manifest.cluster,
+            "taken": manifest.taken,
+            "index": snapshots[0][0],
+            "groups": len(snapshots),
+        }
+
+    return ask(facts, as_json=as_json)

@@ -1,0 +1,201 @@
+"""`tenure import` and `tenure export`.
+
+Exit codes: 0 everything arrived and is equal, 1 something was not copied or differs, 2 the copy could not be made,
+69 an extra is not installed, 130 interrupted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import select
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import click
+import rich.console
+import rich.progress
+
+from tenure.cli.admin_options import leave
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure.cli.admin_options import Decorated
+    from tenure.migration.report import Report
+
+__all__ = ["export", "import_"]
+
+EXIT_DIFFERENT = 1
+EXIT_FAILED = 2
+EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
+EXIT_INTERRUPTED = 130
+EXTRAS = {"redis": "redis", "boto3": "aws"}  # by the module that they install
+LISTED = 10
+
+
+class ProgressBar:
+    """Progress on standard error: notes everywhere, and a bar on a terminal."""
+
+    def __init__(self) -> None:
+        console = rich.console.Console(stderr=True)
+        self.display = rich.progress.Progress(console=console, transient=True, disable=not console.is_terminal)
+        self._task = self.display.add_task("connecting", total=None)
+
+    def begin(self, activity: str, total: int | None = None) -> None:
+        """Start a new bar."""
+        self.display.remove_task(self._task)
+        self._task = self.display.add_task(activity, total=total)
+
+    def advance(self, amount: int) -> None:
+        """Move the bar."""
+        self.display.advance(self._task, amount)
+
+    def note(self, message: str) -> None:
+        """Print a line above the bar."""
+        self.display.console.out(message, highlight=False)
+
+
+class SwitchRequest:
+    """Tells whether the operator has asked for the switch, by SIGUSR1 or at the terminal."""
+
+    def __init__(self) -> None:
+        self._requested = False
+        signal.signal(signal.SIGUSR1, self._request)
+
+    def _request(self, *_: object) -> None:
+        self._requested = True
+
+    def __call__(self) -> bool:
+        """Never waits."""
+        with contextlib.suppress(OSError):  # there is no terminal
+            in_foreground = os.tcgetpgrp(0) == os.getpgrp()
+            if in_foreground and select.select([0], [], [], 0)[0] and os.read(0, 1024).strip() == b"switch":
+                self._request()
+        return self._requested
+
+
+@contextlib.contextmanager
+def running(when_interrupted: str = "run the command again to continue") -> Iterator[ProgressBar]:
+    """Show progress during the block, and end the process with a message if the block fails."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    bar = ProgressBar()
+    try:
+        with contextlib.nullcontext() if bar.display.disable else bar.display:
+            yield bar
+    except (MigrationError, OSError) as error:
+        leave(f"tenure: {error}", EXIT_FAILED)
+    except KeyboardInterrupt:
+        leave(f"tenure: interrupted; {when_interrupted}", EXIT_INTERRUPTED)
+    except ModuleNotFoundError as error:
+        if error.name not in EXTRAS:
+            raise
+        leave(f"tenure: this needs {error.name}: pip install 'tenure[cli,{EXTRAS[error.name]}]'", EXIT_MISSING_EXTRA)
+
+
+def finish(report: Report, noun: str, *, check: bool) -> NoReturn:
+    """Print the result and end the process."""
+    for name, reason in itertools.islice(report.refused.items(), LISTED):
+        click.echo(f"not copied: {name}: {reason}")
+    for name in report.different[:LISTED]:
+        click.echo(f"different: {name}")
+    compared = f", {len(report.different)} different" if check else ""
+    click.echo(f"{report.copied} {noun} copied, {len(report.refused)} not copied{compared}")
+    sys.exit(EXIT_DIFFERENT if report.refused or report.different else 0)
+
+
+def copy_options(command: Decorated) -> Decorated:
+    """The arguments and options that both commands have."""
+    for option in (
+        click.option("--target-profile", metavar="NAME", help="DynamoDB: the AWS profile for TARGET."),
+        click.option("--source-profile", metavar="NAME", help="DynamoDB: the AWS profile for SOURCE."),
+        click.option(
+            "--table", "tables", multiple=True, metavar="NAME", help="DynamoDB: a table to copy. [default: all]"
+        ),
+        click.option("--no-check", is_flag=True, help="Do not compare the copy with the source."),
+        click.option(
+            "--replace", is_flag=True, help="Replace what exists in TARGET. Without this option it is kept and listed."
+        ),
+        click.argument("target"),
+        click.argument("source"),
+    ):
+        command = option(command)
+    return command
+
+
+def is_dynamodb(source: str, target: str, options: dict[str, Any]) -> bool:
+    """Whether the command line asks for DynamoDB tables."""
+    from_http, to_http = (url.startswith(("http://", "https://")) for url in (source, target))
+    if from_http != to_http or (any(options.values()) and not to_http):
+        raise click.UsageError("to copy DynamoDB tables, both SOURCE and TARGET must be http:// or https:// URLs")
+    return to_http
+
+
+def move_tables(source: str, target: str, options: dict[str, Any], *, replace: bool, check: bool) -> NoReturn:
+    """Copy DynamoDB tables, which works alike in both directions."""
+    with running() as progress:
+        from tenure.migration.tables import Endpoint, copy_tables
+
+        endpoints = Endpoint(source, options["source_profile"]), Endpoint(target, options["target_profile"])
+        report = copy_tables(*endpoints, options["tables"], progress, replace=replace, check=check)
+    finish(report, "items", check=check)
+
+
+@click.command("import")
+@copy_options
+@click.option(
+    "--follow", is_flag=True, help="After the copy, keep applying the writes of SOURCE until you switch over."
+)
+@click.option("--drop-field-ttls", is_flag=True, help="Copy hashes whose fields have TTLs, without those TTLs.")
+def import_(
+    source: str, target: str, *, replace: bool, no_check: bool, follow: bool, drop_field_ttls: bool, **dynamodb: Any
+) -> None:
+    """Copy the keys and functions of a Redis or Valkey, or DynamoDB tables, into a cluster, and compare them.
+
+    SOURCE is redis://HOST:PORT, a dump file (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. TARGET is the address
+    of any member for the same protocol: redis://HOST:PORT or http://HOST:PORT.
+    """
+    if follow and not source.startswith(("redis://", "rediss://", "unix://")):
+        raise click.UsageError("--follow needs a running Redis or Valkey as SOURCE: redis://HOST:PORT")
+    if is_dynamodb(source, target, dynamodb):
+        move_tables(source, target, dynamodb, replace=replace, check=not no_check)
+    options = {"replace": replace, "check": not no_check, "drop_field_ttls": drop_field_ttls}
+    if follow:
+        requested = SwitchRequest()
+        with running("the target is not ready for clients until you run the command again and switch over") as progress:
+            from tenure.migration import following
+
+            progress.note(f'to switch over, stop the writers, then enter "switch" or run: kill -USR1 {os.getpid()}')
+            report = following.follow(source, target, progress, requested, **options)
+    else:
+        with running() as progress:
+            from tenure.migration.copying import copy_to_server
+
+            report = copy_to_server(source, target, progress, **options)
+    finish(report, "keys", check=not no_check)
+
+
+@click.command("export")
+@copy_options
+def export(source: str, target: str, *, replace: bool, no_check: bool, **dynamodb: Any) -> None:
+    """Copy the keys and functions of a cluster, or its DynamoDB tables, to another server, and compare them.
+
+    SOURCE is the address of any member: redis://HOST:PORT or http://HOST:PORT. TARGET is redis://HOST:PORT, a dump file
+    (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. Stop the writers first.
+    """
+    if is_dynamodb(source, target, dynamodb):
+        move_tables(source, target, dynamodb, replace=replace, check=not no_check)
+    if "://" not in target and not target.endswith((".rdb", ".gz")):
+        raise click.UsageError("TARGET must be a URL like redis://HOST:PORT, or a file that ends in .rdb or .rdb.gz")
+    with running() as progress:
+        from tenure.migration.copying import copy_to_file, copy_to_server
+
+        if "://" in target:
+            report = copy_to_server(source, target, progress, replace=replace, check=not no_check)
+        else:
+            report = copy_to_file(source, Path(target), progress, replace=replace, check=not no_check)
+    finish(report, "keys", check=not no_check)

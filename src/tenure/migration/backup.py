@@ -1,0 +1,189 @@
+"""Backup files: taking one from a running member, checking it, and making a data directory from it.
+
+A backup is a ZIP archive with `manifest.json` and one snapshot file for each group. A restored directory has those
+snapshots, a log that begins behind them, and a new group identity. Members of the original cluster therefore refuse
+restored ones, even under the same cluster name.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import datetime
+import hashlib
+import json
+import secrets
+import shutil
+import tempfile
+import zipfile
+import zlib
+from pathlib import Path
+from typing import IO, TYPE_CHECKING
+
+from tenure._storage.records import Snapshot
+from tenure._storage.snapshot_file import SnapshotFolder
+from tenure._storage.wal import WriteAheadLog
+from tenure._version import __version__
+from tenure.engine import roster as rosters
+from tenure.engine.cluster_name import cluster_uuid
+from tenure.errors import StorageError
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from tenure.engine.native import NativeEngine
+
+FORMAT = 1
+MANIFEST = "manifest.json"
+MAX_MANIFEST_BYTES = 1 << 20
+CHUNK_BYTES = 1 << 20
+SNAPSHOT_S = 600.0
+DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Manifest:
+    """What a backup contains.
+
+    Attributes:
+        id: random, and different for every backup.
+        cluster: the name or the UUID of the cluster.
+        taken: when the backup began, in ISO 8601.
+        version: the version of tenure that made it.
+        snapshots: the log index and the term of each group's snapshot.
+    """
+
+    id: str
+    cluster: str
+    taken: str
+    version: str
+    snapshots: list[tuple[int, int]]
+
+
+def snapshot_name(group: int, index: int, term: int) -> str:
+    """The name of a snapshot file, in a data directory and in a backup."""
+    return f"snap-{group:08x}-{index:016x}-{term:016x}"
+
+
+# --------------------------------------------------------------------------------------------------------------- taking
+
+
+class Backup:
+    """Snapshots of a running member that contain every write acknowledged before this object was made."""
+
+    def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
+        """Take the snapshots. Raises `Timeout` if no majority confirms within `timeout_s` that they are current."""
+        self._engine = engine
+        self._taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+        self._folder = SnapshotFolder(engine.directory, cluster_uuid(engine.cluster).bytes)
+        for group in engine.groups:
+            group.linearizable_read(timeout=timeout_s)
+            group.take_snapshot(timeout=SNAPSHOT_S)
+
+    def write(self, output: IO[bytes]) -> None:
+        """Write the archive to a stream, which need not be seekable."""
+        snapshots = []
+        with zipfile.ZipFile(output, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+            for group in range(len(self._engine.groups)):
+                file, index, term = self._open_newest(group)
+                with file, archive.open(snapshot_name(group, index, term), "w", force_zip64=True) as member:
+                    shutil.copyfileobj(file, member, CHUNK_BYTES)
+                snapshots.append((index, term))
+            # The manifest comes last, so an archive that a failure has cut short has none.
+            manifest = Manifest(secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots)
+            archive.writestr(MANIFEST, json.dumps({"format": FORMAT, **dataclasses.asdict(manifest)}))
+
+    def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
+        """The group's newest snapshot, verified. Once it is open, the member may delete it."""
+        while True:
+            index, term = newest = self._folder.list(group)[-1]
+            try:
+                with contextlib.ExitStack() as stack:
+                    path = Path(self._engine.directory, snapshot_name(group, index, term))
+                    file = stack.enter_context(path.open("rb"))
+                    self._folder.verify(group, index, term)
+                    stack.pop_all()
+                    return file, index, term
+            except (OSError, StorageError):
+                if self._folder.list(group)[-1] == newest:
+                    raise
+
+
+# -------------------------------------------------------------------------------------------------------------- reading
+
+
+def verify(file: IO[bytes], name: str) -> Manifest:
+    """Read a whole backup and return its manifest. Raises `MigrationError` if it is damaged or incomplete."""
+    try:
+        with zipfile.ZipFile(file) as archive:
+            with archive.open(MANIFEST) as member:
+                found = json.loads(member.read(MAX_MANIFEST_BYTES))
+            if found["format"] > FORMAT:
+                raise MigrationError(f"{name} needs a newer tenure: version {found['version']} wrote it")
+            snapshots = [(index, term) for index, term in found["snapshots"]]
+            if not snapshots:
+                raise ValueError("it has no snapshot")
+            for group, (index, term) in enumerate(snapshots):
+                with archive.open(snapshot_name(group, index, term)) as member:
+                    while member.read(CHUNK_BYTES):
+                        pass
+            return Manifest(found["id"], found["cluster"], found["taken"], found["version"], snapshots)
+    except DAMAGE as error:
+        raise MigrationError(f"{name} is not an intact backup: {error}") from error
+
+
+def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int, voters: Sequence[int]) -> Manifest:
+    """Make the data directory of one member of a new cluster.
+
+    Args:
+        path: the backup.
+        directory: must not exist, or be empty.
+        cluster: the new cluster's name; None: that of the original.
+        member_id: the member that will use the directory.
+        voters: all members. Each needs a directory made from the same backup, `cluster` and `voters`.
+    """
+    voters = tuple(sorted(set(voters)))
+    with path.open("rb") as file:
+        manifest = verify(file, str(path))
+        identity = cluster_uuid(manifest.cluster if cluster is None else cluster)
+        roster = rosters.Roster(identity, voters, base_index=manifest.snapshots[0][0], groups=len(manifest.snapshots))
+        # Members that are restored on different machines must arrive at the same group identity.
+        seed = f"{manifest.id} {identity} {voters}" if len(voters) > 1 else secrets.token_hex()
+        nonce = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:8]) | 1
+        with (
+            staging(directory) as built,
+            WriteAheadLog(built, identity.bytes, member_id) as log,
+            tempfile.TemporaryDirectory(dir=built) as unpacked,
+            zipfile.ZipFile(file) as archive,
+        ):
+            original = SnapshotFolder(unpacked, cluster_uuid(manifest.cluster).bytes)
+            for group, (index, term) in enumerate(manifest.snapshots):
+                archive.extract(snapshot_name(group, index, term), unpacked)
+                original.copy(group, index, term, SnapshotFolder(built, identity.bytes), Snapshot(index, term, voters))
+                log.add_snapshot(group, index, term, voters=voters)
+                log.add(group, hard=(term, 0, index, 0, 0, nonce, 0, 0))
+                log.flush()
+            rosters.write(built, roster)
+    return manifest
+
+
+@contextlib.contextmanager
+def staging(directory: Path) -> Iterator[Path]:
+    """A folder whose files move into the empty `directory` if the block succeeds.
+
+    It lies inside the directory, which may be a mount point. The file `identity` moves last: a member refuses a
+    directory that has other files without it, so it never starts from half a restore.
+    """
+    rosters.make_parents(directory.absolute() / "identity")
+    if any(one.name != "lost+found" for one in directory.iterdir()):
+        raise MigrationError(f"{directory} is not empty: restore into a new directory")
+    built = directory / "restoring"
+    built.mkdir()
+    try:
+        yield built
+        for file in sorted(built.iterdir(), key=lambda one: one.name == "identity"):
+            file.rename(directory / file.name)
+            rosters.sync_directory(directory)
+    finally:
+        shutil.rmtree(built, ignore_errors=True)

@@ -1,0 +1,140 @@
+"""A pipelined connection to a Redis, a Valkey or a member of tenure.
+
+redis-py interprets the URL, sets up TLS and authenticates. After that the socket is used directly, because a replica
+must count the bytes that it receives, and because error replies are needed word for word.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+
+import redis
+
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable, Iterator, Sequence
+
+    Command = Sequence[bytes]
+
+T = TypeVar("T")
+
+CONNECT_S = 10.0
+REPLY_S = 120.0
+RETRY_S = 30.0  # longer than an election or a restart
+PAUSE_S = 0.2
+LINE_BYTES = 1 << 16
+TRANSIENT = ("UNKNOWN ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "BUSY ", "MASTERDOWN ", "NOMASTERLINK ", "ASK ")
+
+
+class Interrupted(MigrationError):
+    """The connection broke, or the server is unavailable for now. Commands that were sent may have taken effect."""
+
+
+class ErrorReply(str):
+    """An error that a server answered."""
+
+    __slots__ = ()
+
+
+def display_name(url: str) -> str:
+    """A URL without the parts that may hold a password."""
+    return re.sub(r"//.*@", "//", re.sub(r"\?\w+=.*", "", url))
+
+
+def pack(command: Command) -> bytes:
+    """A command as it is sent."""
+    return b"*%d\r\n%b" % (len(command), b"".join([b"$%d\r\n%b\r\n" % (len(one), one) for one in command]))
+
+
+def retrying(attempt: Callable[[], T]) -> T:
+    """Repeat an idempotent step through elections and restarts."""
+    give_up = None
+    while True:
+        try:
+            return attempt()
+        except Interrupted:
+            give_up = give_up or time.monotonic() + RETRY_S
+            if time.monotonic() > give_up:
+                raise
+            time.sleep(PAUSE_S)
+
+
+class Connection:
+    """One socket. It closes itself when it raises `Interrupted`."""
+
+    def __init__(self, url: str, database: int = 0, node: str | None = None) -> None:
+        """Connect to `url`, or with its credentials to `node`, another "host:port" of the same Redis Cluster."""
+        self.name = node or display_name(url)
+        try:
+            pool = redis.ConnectionPool.from_url(
+                url, protocol=2, socket_connect_timeout=CONNECT_S, socket_timeout=CONNECT_S
+            )
+            options = pool.connection_kwargs | {"db": database, "protocol": 2}
+            if node is not None:
+                host, _, port = node.rpartition(":")
+                options |= {"host": host or options["host"], "port": int(port)}
+            self._owner = pool.connection_class(**options)
+            self._owner.connect()
+        except (redis.AuthenticationError, redis.ResponseError) as error:
+            raise MigrationError(f"{self.name}: {error}") from error
+        except (redis.RedisError, OSError) as error:
+            raise Interrupted(f"{self.name}: {error}") from error
+        except (ValueError, TypeError) as error:  # their messages may quote a part of the password
+            raise MigrationError(f"{self.name} is not a valid URL like redis://USER:PASSWORD@HOST:PORT") from error
+        self.socket: socket.socket = self._owner._sock
+        self.socket.settimeout(REPLY_S)
+        self._replies: BinaryIO = self.socket.makefile("rb")
+
+    @property
+    def closed(self) -> bool:
+        """Whether a new connection is needed."""
+        return self._replies.closed
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._replies.close()
+        self._owner.disconnect()
+
+    @contextlib.contextmanager
+    def guarded(self) -> Iterator[None]:
+        """Turn a failure of the socket or of the protocol into `Interrupted`."""
+        try:
+            yield
+        except (OSError, ValueError) as error:
+            self.close()
+            raise Interrupted(f"{self.name}: {error}") from error
+
+    def run(self, commands: Sequence[Command]) -> list[Any]:
+        """Send the commands at once and return their replies, errors included."""
+        with self.guarded():
+            self.socket.sendall(b"".join(map(pack, commands)))
+            return [self._reply() for _ in commands]
+
+    def _reply(self) -> Any:
+        line = self._replies.readline(LINE_BYTES)
+        if not line.endswith(b"\r\n"):
+            raise ConnectionError("the server closed the connection")
+        marker, text = line[:1], line[1:-2]
+        if marker == b"+":
+            return text
+        if marker == b"-":
+            error = ErrorReply(text.decode(errors="replace"))
+            if error.startswith(TRANSIENT):
+                raise ConnectionError(error)
+            return error
+        number = int(text)
+        if marker == b":":
+            return number
+        if number < 0:
+            return None
+        if marker == b"*":
+            return [self._reply() for _ in range(number)]
+        data = self._replies.read(number)
+        if self._replies.read(2) != b"\r\n":
+            raise ConnectionError("the server closed the connection")
+        return data

@@ -1,0 +1,225 @@
+"""Copies keys and functions from a server or a dump file to a server, or from a server to a file, and compares them.
+
+Every step is idempotent. A key that the target already has with the same contents counts as copied, so an interrupted
+copy is continued by running it again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import itertools
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tenure._redis.encodings.rdb import sealed
+from tenure.migration import held_ttls
+from tenure.migration.connection import ErrorReply, display_name, retrying
+from tenure.migration.dump_file import DumpFile, write_dump
+from tenure.migration.encoder import encode
+from tenure.migration.files import new_file
+from tenure.migration.large_values import PART_BYTES, in_parts, oversized, write_in_parts
+from tenure.migration.report import MigrationError, Report
+from tenure.migration.server import Server
+from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tenure.migration.report import Progress
+    from tenure.migration.values import Entry
+
+TTL_TOLERANCE_MS = 2000
+FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
+FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
+
+
+def copy_to_server(
+    source: str, target: str, progress: Progress, *, replace: bool, check: bool, drop_field_ttls: bool = False
+) -> Report:
+    """Copy from the URL or the file `source` to the URL `target`."""
+    with open_source(source, progress) as origin, connected(target) as server:
+        if server.major_version < 7:
+            raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
+        copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
+        copier.write(origin.entries(progress, "copying"))
+        copier.load_libraries(origin.libraries())
+        if check:
+            copier.compare(origin.entries(progress, "comparing"))
+        return copier.report
+
+
+def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, check: bool) -> Report:
+    """Write the contents of the server at the URL `source` to a dump file."""
+    with connected(source) as server, new_file(path, replace=replace) as file:
+        copier = Copier(server)
+        report, written = copier.report, set()
+
+        def entries() -> Iterator[Entry]:
+            for entry in copier.supported(server.entries(progress, "copying")):
+                written.add((entry.database, entry.key))
+                yield entry
+
+        write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
+        report.copied = len(written)
+        if check:
+            copier.compare(DumpFile(file, str(path)).entries(progress, "comparing"))
+            for database, keys in server.keys(progress, "looking for new keys"):
+                missing = (label(database, key) for key in keys if (database, key) not in written)
+                report.different += (one for one in missing if one not in report.refused)
+        return report
+
+
+@contextlib.contextmanager
+def connected(url: str) -> Iterator[Server]:
+    """A server that answers now. A wrong address is reported at once, without retries."""
+    with contextlib.closing(Server(url)) as server:
+        server.connection().run([(b"PING",)])
+        yield server
+
+
+@contextlib.contextmanager
+def open_source(source: str, progress: Progress) -> Iterator[Server | DumpFile]:
+    """The server at a URL, or a dump file that is intact."""
+    if "://" in source:
+        with connected(source) as server:
+            note_omissions(server, progress)
+            yield server
+    elif Path(source).is_file():
+        with Path(source).open("rb") as file:
+            dump = DumpFile(file, source)
+            dump.verify(progress)
+            yield dump
+    else:
+        raise MigrationError(f"{display_name(source)} is neither a file nor an address like redis://127.0.0.1:6379")
+
+
+def note_omissions(source: Server, progress: Progress) -> None:
+    """Warn about data that cannot be read from this source."""
+    (reply,) = source.run(0, [(b"FUNCTION", b"LIST")])
+    if isinstance(reply, ErrorReply) and reply.startswith("NOPERM"):
+        progress.note(f"functions are not copied: {reply}")
+    if len(primaries := source.cluster_primaries()) > 1:
+        progress.note(f"{source.name} has only a part of a Redis Cluster's keys: import each of {', '.join(primaries)}")
+
+
+def batches(entries: Iterable[Entry]) -> Iterator[tuple[int, list[Entry]]]:
+    """Entries of one database that are sent together."""
+    for database, group in itertools.groupby(entries, lambda entry: entry.database):
+        for batch in in_parts(group, lambda entry: len(entry.key) + size_bytes(entry.value)):
+            yield database, batch
+
+
+def expiring(entry: Entry) -> bool:
+    """Whether a key has expired, or may have by another machine's clock."""
+    return entry.expires_ms is not None and entry.expires_ms <= now_ms() + TTL_TOLERANCE_MS
+
+
+def matches(expected: Entry, found: Entry | None) -> bool:
+    """Whether a server has what it should."""
+    if found is None:
+        return expiring(expected)
+    same_expiry = abs((expected.expires_ms or 0) - (found.expires_ms or 0)) <= TTL_TOLERANCE_MS
+    return same_expiry and same_value(expected.value, found.value)
+
+
+@dataclass(slots=True)
+class Copier:
+    """Writes entries to a server, compares them with what it has, and keeps the report."""
+
+    target: Server
+    replace: bool = False
+    drop_field_ttls: bool = False
+    hold_ttls: bool = False
+    report: Report = field(default_factory=Report)
+
+    def supported(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """The entries that can be copied; the others are reported."""
+        has_database = functools.cache(self.target.has_database)
+        for entry in entries:
+            value = entry.value
+            if isinstance(value, Collection) and not value.elements:
+                continue  # all its fields have expired
+            if entry.expires_ms is not None and entry.expires_ms <= now_ms() and not self.hold_ttls:
+                continue
+            if isinstance(value, Unsupported):
+                self._refuse(entry, value.reason)
+            elif isinstance(value, Collection) and value.has_field_ttls and not self.drop_field_ttls:
+                self._refuse(entry, FIELD_TTLS)
+            elif not has_database(entry.database):
+                self._refuse(entry, f"{self.target.name} has no database {entry.database}")
+            else:
+                yield entry
+
+    def write(self, entries: Iterable[Entry]) -> None:
+        """Store entries in the target."""
+        for database, batch in batches(self.supported(entries)):
+            existing = []
+            for entry, reply in self._restore(database, batch):
+                if not isinstance(reply, ErrorReply):
+                    self.report.copied += 1
+                elif reply.startswith("BUSYKEY"):
+                    existing.append(entry)
+                elif reply.startswith(FATAL):
+                    raise MigrationError(f"{self.target.name} refuses writes after {self.report.copied} keys: {reply}")
+                else:
+                    self._refuse(entry, reply)
+            conflicts = list(self.differing(existing))
+            self.report.copied += len(existing) - len(conflicts)
+            for entry in conflicts:
+                self._refuse(entry, "BUSYKEY the target has another value or TTL; --replace overwrites it")
+
+    def _restore(self, database: int, batch: list[Entry]) -> Iterator[tuple[Entry, object]]:
+        """Send a batch; yields each entry with the target's reply."""
+        options = (b"ABSTTL", b"REPLACE") if self.replace else (b"ABSTTL",)
+        sent, commands = [], []
+        for entry in batch:
+            key, value, expires_ms = entry.key, entry.value, self._expiry(entry)
+            assert not isinstance(value, Unsupported)
+            if not isinstance(value, bytes) and size_bytes(value) > PART_BYTES:
+                arguments = (self.target, database, key, value, expires_ms)
+                yield entry, retrying(functools.partial(write_in_parts, *arguments, replace=self.replace))
+                continue
+            command = (b"RESTORE", key, b"%d" % expires_ms, sealed(b"".join(encode(value))), *options)
+            if error := oversized(self.target, [command]):
+                yield entry, error
+            else:
+                sent.append(entry)
+                commands.append(command)
+        yield from zip(sent, self.target.run(database, commands), strict=True)
+
+    def _expiry(self, entry: Entry) -> int:
+        """The date to give to RESTORE."""
+        if entry.expires_ms is None:
+            return 0
+        date_ms = self.target.date_ms(entry.expires_ms)
+        return held_ttls.held(date_ms) if self.hold_ttls else date_ms
+
+    def _refuse(self, entry: Entry, reason: str) -> None:
+        self.report.refused[label(entry.database, entry.key)] = reason
+
+    def load_libraries(self, libraries: list[bytes]) -> None:
+        """Load function libraries into the target; in a Redis Cluster, into every primary."""
+
+        def load(code: bytes) -> None:
+            replace = [b"REPLACE"] if self.replace or code in self.target.libraries() else []
+            nodes: Iterable[str | None] = self.target.cluster_primaries() or (None,)
+            for node in nodes:
+                (reply,) = self.target.connection(node=node).run([(b"FUNCTION", b"LOAD", *replace, code)])
+                if isinstance(reply, ErrorReply):
+                    self.report.refused[f"function library {code[:80].splitlines()[0]!r}"] = reply
+
+        for code in libraries:
+            retrying(functools.partial(load, code))
+
+    def differing(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """The entries that the target lacks, or has with another value or TTL."""
+        for database, batch in batches(entries):
+            found = self.target.read(database, [entry.key for entry in batch])
+            yield from (entry for entry, other in zip(batch, found, strict=True) if not matches(entry, other))
+
+    def compare(self, entries: Iterable[Entry]) -> None:
+        """Report the entries that differ, unless they are reported as refused already."""
+        labels = (label(entry.database, entry.key) for entry in self.differing(self.supported(entries)))
+        self.report.different += (one for one in labels if one not in self.report.refused)

@@ -1,0 +1,297 @@
+"""Decodes values in RDB, the format of dump files, of a replica's first copy, and of the DUMP command.
+
+A version number is never a reason to refuse: new versions add types and leave the old ones alone. Redis and Valkey
+agree on the types up to 21 and number later ones independently. Invalid input raises `ValueError`.
+"""
+
+from __future__ import annotations
+
+import io
+import struct
+from typing import TYPE_CHECKING
+
+from tenure._redis.encodings.listpacks import elements_of
+from tenure._redis.encodings.rdb import decompress
+from tenure.migration.values import RAW_ID, Collection, Consumer, ConsumerGroup, Stream, Unsupported, now_ms
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from tenure.migration.values import Kind, StreamId, Value
+
+FIRST_VALKEY_VERSION = 80
+LAST_SHARED_TYPE = 21
+CHUNK_BYTES = 1 << 24
+UNKNOWN_COUNT = 2**64 - 1
+MODULE_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+ZIPLIST_INTEGER_BYTES = {0xFE: 1, 0xC0: 2, 0xF0: 3, 0xD0: 4, 0xE0: 8}
+
+
+class Decoder:
+    """Reads the building blocks of RDB from a stream of bytes."""
+
+    def __init__(self, read: Callable[[int], bytes], version: int = 0) -> None:
+        self._read = read
+        self.version = version
+
+    def take(self, size: int) -> bytes:
+        """Exactly `size` bytes."""
+        if size > CHUNK_BYTES:  # a damaged length must not allocate more than the input has
+            return b"".join(self.take(min(CHUNK_BYTES, size - at)) for at in range(0, size, CHUNK_BYTES))
+        data = self._read(size)
+        if len(data) < size:
+            raise ValueError("the data ends too early")
+        return data
+
+    def integer(self, size: int) -> int:
+        """A signed little-endian integer."""
+        return int.from_bytes(self.take(size), "little", signed=True)
+
+    def length(self) -> int:
+        """An unsigned integer of variable size."""
+        return self._length(self.take(1)[0])
+
+    def _length(self, first: int) -> int:
+        if first < 0x40:
+            return first
+        if first < 0x80:
+            return (first & 63) << 8 | self.take(1)[0]
+        if first > 0x81:
+            raise ValueError(f"{first:#x} does not begin a length")
+        return int.from_bytes(self.take(4 if first == 0x80 else 8), "big")
+
+    def lengths(self, count: int) -> list[int]:
+        """Several lengths in a row."""
+        return [self.length() for _ in range(count)]
+
+    def string(self) -> bytes:
+        """A string, which may be stored as an integer or compressed."""
+        first = self.take(1)[0]
+        if first == 0xC3:
+            compressed, size = self.lengths(2)
+            return decompress(self.take(compressed), size)
+        if 0xC0 <= first <= 0xC2:
+            return b"%d" % self.integer(1 << (first & 3))
+        return self.take(self._length(first))
+
+    def strings(self, width: int = 1) -> list[bytes]:
+        """A count, and `width` strings for each."""
+        return [self.string() for _ in range(width * self.length())]
+
+    def stream_id(self) -> StreamId:
+        """The id of a stream entry."""
+        return self.length(), self.length()
+
+    def raw_ids(self) -> list[bytes]:
+        """A count, and so many ids of stream entries in their fixed-size form."""
+        return [self.take(RAW_ID.size) for _ in range(self.length())]
+
+    def reader_of(self, type: int) -> Callable[[Decoder], Value]:
+        """The function that reads a value of this type."""
+        is_valkeys = self.version >= FIRST_VALKEY_VERSION and type > LAST_SHARED_TYPE
+        reader = (VALKEY_READERS if is_valkeys else READERS).get(type)
+        if reader is None:
+            raise ValueError(f"type {type} of RDB version {self.version} is unknown to tenure")
+        return reader
+
+
+def decode_payload(payload: bytes) -> Value:
+    """The value in a reply to DUMP."""
+    decoder = Decoder(io.BytesIO(payload).read, int.from_bytes(payload[-10:-8], "little"))
+    try:
+        return decoder.reader_of(decoder.take(1)[0])(decoder)
+    except ValueError as error:
+        return Unsupported(str(error))
+
+
+# ---------------------------------------------------------------------------------------------------------- collections
+
+
+def paired(kind: Kind, elements: list[bytes]) -> Collection:
+    """A hash or a sorted set from the elements of a compact encoding."""
+    if len(elements) % 2:
+        raise ValueError(f"a {kind} has an odd number of elements")
+    return Collection(kind, elements)
+
+
+def ziplist(data: bytes) -> list[bytes]:
+    """The elements of a ziplist, the compact encoding before Redis 7."""
+    decoder = Decoder(io.BytesIO(data).read)
+    decoder.take(10)
+    elements = []
+    while (previous_size := decoder.take(1)[0]) != 0xFF:
+        if previous_size == 0xFE:
+            decoder.take(4)
+        code = decoder.take(1)[0]
+        if code < 0xC0:
+            more = decoder.take((0, 1, 4)[code >> 6])
+            elements.append(decoder.take(int.from_bytes(bytes([code & 63]) + more, "big")))
+        elif code in ZIPLIST_INTEGER_BYTES:
+            elements.append(b"%d" % decoder.integer(ZIPLIST_INTEGER_BYTES[code]))
+        elif 0xF1 <= code <= 0xFD:
+            elements.append(b"%d" % (code - 0xF1))
+        else:
+            raise ValueError("a ziplist is damaged")
+    return elements
+
+
+def read_intset(decoder: Decoder) -> Collection:
+    """A set of integers of equal width."""
+    inner = Decoder(io.BytesIO(decoder.string()).read)
+    width, count = inner.integer(4), inner.integer(4)
+    if width not in (2, 4, 8):
+        raise ValueError("a set of integers is damaged")
+    return Collection("set", [b"%d" % inner.integer(width) for _ in range(count)])
+
+
+def read_quicklist(decoder: Decoder) -> Collection:
+    """A list whose nodes are single large elements or listpacks."""
+    elements = []
+    for _ in range(decoder.length()):
+        is_plain = decoder.length() == 1
+        elements += [decoder.string()] if is_plain else elements_of(decoder.string())
+    return Collection("list", elements)
+
+
+def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
+    """A sorted set whose scores are doubles or, before Redis 4, text."""
+    elements = []
+    for _ in range(decoder.length()):
+        elements.append(decoder.string())
+        if binary:
+            elements.append(b"%r" % struct.unpack("<d", decoder.take(8)))
+        else:
+            size = decoder.take(1)[0]
+            elements.append({254: b"inf", 255: b"-inf"}.get(size) or decoder.take(size))
+    return Collection("zset", elements)
+
+
+def expiring_hash(fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
+    """A hash of the fields that have not expired. An expiry of 0 or less means that a field has none."""
+    value, now = Collection("hash", []), now_ms()
+    for field, content, expires_ms in fields:
+        if not 0 < expires_ms <= now:
+            value.elements += field, content
+            value.has_field_ttls |= expires_ms > 0
+    return value
+
+
+def read_expiring_hash(decoder: Decoder) -> Collection:
+    """Redis's large hash with field TTLs, which count from just before the earliest one."""
+    base_ms = decoder.integer(8) - 1
+    fields = [(decoder.length(), decoder.string(), decoder.string()) for _ in range(decoder.length())]
+    return expiring_hash((field, content, ttl and base_ms + ttl) for ttl, field, content in fields)
+
+
+def read_expiring_listpack(decoder: Decoder) -> Collection:
+    """Redis's small hash with field TTLs."""
+    decoder.take(8)  # the earliest expiry
+    elements = elements_of(decoder.string())
+    return expiring_hash(zip(elements[::3], elements[1::3], map(int, elements[2::3]), strict=True))
+
+
+# -------------------------------------------------------------------------------------------------------------- streams
+
+
+def read_stream(decoder: Decoder, layout: int) -> Stream:
+    """A stream in one of the five layouts, those of Redis 5, 7.0, 7.2, 8.6 and 8.8."""
+    nodes = [(decoder.string(), decoder.string()) for _ in range(decoder.length())]
+    if any(len(base) != RAW_ID.size or len(elements_of(listpack)) < 4 for base, listpack in nodes):
+        raise ValueError("a stream is damaged")
+    length = decoder.length()
+    stream = Stream(nodes, length, decoder.stream_id(), (0, 0), (0, 0), length, {})
+    if layout >= 2:
+        stream.first_id, stream.max_deleted_id = decoder.stream_id(), decoder.stream_id()
+        stream.entries_added = decoder.length()
+    else:
+        stream.first_id = next((id for id, _ in stream.entries()), (0, 0))
+    stream.groups = {decoder.string(): read_group(decoder, layout) for _ in range(decoder.length())}
+    if layout >= 4:  # what XADD IDMP remembers of recent producers, between two settings and two counters
+        decoder.lengths(2)
+        for _ in range(decoder.length()):
+            decoder.string()
+            for _ in range(decoder.length()):
+                decoder.string()
+                decoder.stream_id()
+        decoder.lengths(2)
+    return stream
+
+
+def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
+    """A consumer group, after its name."""
+    last_id = decoder.stream_id()
+    entries_read = decoder.length() if layout >= 2 else UNKNOWN_COUNT
+    pending = {decoder.take(RAW_ID.size): (decoder.integer(8), decoder.length()) for _ in range(decoder.length())}
+    consumers = {}
+    for _ in range(decoder.length()):
+        name, seen_ms = decoder.string(), decoder.integer(8)
+        if layout >= 3:
+            decoder.take(8)  # when it last received an entry
+        consumers[name] = Consumer(seen_ms, decoder.raw_ids())
+    if layout >= 5 and (released := decoder.raw_ids()):
+        # Entries that XNACK released have no owner. XPENDING lists them under the empty name, so they move there.
+        consumers.setdefault(b"", Consumer(0, [])).pending.extend(released)
+    return ConsumerGroup(last_id, entries_read, pending, consumers)
+
+
+# ---------------------------------------------------------------------------------------------- types that tenure lacks
+
+
+def skip_module_data(decoder: Decoder) -> Unsupported:
+    """Skip what a module has saved: its id, then tagged numbers and strings."""
+    id = decoder.length()
+    while tag := decoder.length():
+        if tag in (1, 2):
+            decoder.length()
+        elif tag in (3, 4):
+            decoder.take(4 if tag == 3 else 8)
+        elif tag == 5:
+            decoder.string()
+        else:
+            raise ValueError("the data of a module is damaged")
+    name = "".join(MODULE_ALPHABET[id >> shift & 63] for shift in range(58, 9, -6))
+    return Unsupported(f"tenure does not have the module type {name}")
+
+
+def skip_array(decoder: Decoder) -> Unsupported:
+    """Skip an array of Redis 8.8."""
+    count, has_insert_index = decoder.lengths(2)
+    decoder.lengths(has_insert_index)
+    for _ in range(count):
+        _index, tag = decoder.lengths(2)
+        if tag in (1, 2):  # an integer or a double
+            decoder.take(8)
+        else:
+            decoder.string()
+    return Unsupported("tenure does not have the type array")
+
+
+READERS: dict[int, Callable[[Decoder], Value]] = {
+    0: Decoder.string,
+    1: lambda d: Collection("list", d.strings()),
+    2: lambda d: Collection("set", d.strings()),
+    3: lambda d: read_sorted_set(d, binary=False),
+    4: lambda d: Collection("hash", d.strings(2)),
+    5: lambda d: read_sorted_set(d, binary=True),
+    7: skip_module_data,
+    10: lambda d: Collection("list", ziplist(d.string())),
+    11: read_intset,
+    12: lambda d: paired("zset", ziplist(d.string())),
+    13: lambda d: paired("hash", ziplist(d.string())),
+    14: lambda d: Collection("list", [element for node in d.strings() for element in ziplist(node)]),
+    15: lambda d: read_stream(d, 1),
+    16: lambda d: paired("hash", elements_of(d.string())),
+    17: lambda d: paired("zset", elements_of(d.string())),
+    18: read_quicklist,
+    19: lambda d: read_stream(d, 2),
+    20: lambda d: Collection("set", elements_of(d.string())),
+    21: lambda d: read_stream(d, 3),
+    24: read_expiring_hash,
+    25: read_expiring_listpack,
+    26: lambda d: read_stream(d, 4),
+    27: lambda d: read_stream(d, 5),
+    28: skip_array,
+}
+VALKEY_READERS: dict[int, Callable[[Decoder], Value]] = {
+    22: lambda d: expiring_hash((d.string(), d.string(), d.integer(8)) for _ in range(d.length())),
+}

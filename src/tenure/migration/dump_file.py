@@ -1,0 +1,158 @@
+"""Reads and writes RDB files: a header, records of keys and of metadata, an end mark, and a checksum."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import io
+import os
+import re
+import zlib
+from typing import IO, TYPE_CHECKING
+
+from tenure._redis.encodings.rdb import crc64
+from tenure.migration import encoder
+from tenure.migration.decoder import Decoder, skip_module_data
+from tenure.migration.report import MigrationError
+from tenure.migration.values import Entry, Unsupported, label
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tenure.migration.report import Progress
+
+SLOT_INFO, FUNCTION = 244, 245
+MODULE_AUX, IDLE, FREQUENCY, AUX, RESIZE, EXPIRY_MS, EXPIRY_S, SELECT, END = range(247, 256)
+HINTS = {SLOT_INFO: 3, IDLE: 1, RESIZE: 2}  # records that only tune a server, and how many lengths each has
+HEADER = re.compile(rb"(?:REDIS|VALKEY)(\d+)")
+HEADER_BYTES, CHECKSUM_BYTES = 9, 8
+FIRST_VERSION_WITH_CHECKSUM = 5
+GZIP_MAGIC = b"\x1f\x8b"
+CHUNK_BYTES = 1 << 20
+UNREADABLE = (ValueError, OSError, EOFError, zlib.error)
+
+
+class DumpFile:
+    """An open RDB file, plain or compressed by gzip, that can be read any number of times.
+
+    Attributes:
+        metadata: the auxiliary fields that have been read, such as the version of the server.
+    """
+
+    def __init__(self, file: IO[bytes], name: str) -> None:
+        self.name = name
+        self.metadata: dict[bytes, bytes] = {}
+        self._file = file
+        self._libraries: list[bytes] = []
+
+    def verify(self, progress: Progress) -> None:
+        """Raise `MigrationError` if the file is damaged, so that nothing is copied from it."""
+        computed, stored, version = 0, b"", 0
+        with contextlib.suppress(*UNREADABLE):
+            version = read_header(self._rewind())
+            data = self._rewind()
+            while chunk := data.read(CHUNK_BYTES):
+                chunk = stored + chunk
+                computed, stored = crc64(chunk[:-CHECKSUM_BYTES], computed), chunk[-CHECKSUM_BYTES:]
+            if computed == int.from_bytes(stored, "little"):
+                return
+        for _ in self.entries(progress, "checking"):  # slower, but it can name the place
+            pass
+        if any(stored) and version >= FIRST_VERSION_WITH_CHECKSUM:  # `rdbchecksum no` stores zeros
+            raise MigrationError(f"{self.name} is damaged: its checksum does not match its contents")
+
+    def libraries(self) -> list[bytes]:
+        """The source code of the function libraries, once `entries` has been read."""
+        return self._libraries
+
+    def entries(self, progress: Progress, activity: str) -> Iterator[Entry]:
+        """Every key in the file."""
+        progress.begin(activity, self._file.seek(0, os.SEEK_END))
+        data = self._rewind()
+        self._libraries = []
+        database = shown = offset = 0
+        key = expires_ms = None
+        try:
+            decoder = Decoder(data.read, read_header(data))
+            while True:
+                key, offset = None, data.tell()
+                type = decoder.take(1)[0]
+                if type == END:
+                    break
+                if type == SELECT:
+                    database = decoder.length()
+                elif type in (EXPIRY_MS, EXPIRY_S):
+                    expires_ms = decoder.integer(8) if type == EXPIRY_MS else decoder.integer(4) * 1000
+                elif not self._read_metadata(decoder, type):
+                    read_value = decoder.reader_of(type)
+                    key = decoder.string()
+                    yield Entry(database, key, read_value(decoder), expires_ms)
+                    expires_ms = None
+                    if (done := self._file.tell() - shown) > 1 << 16:
+                        progress.advance(done)
+                        shown += done
+            decoder.take(CHECKSUM_BYTES if decoder.version >= FIRST_VERSION_WITH_CHECKSUM else 0)
+            if data.read(1):
+                raise ValueError("more data follows the end of the dump, as in an append-only file")
+        except UNREADABLE as error:
+            place = f"byte {offset}" + ("" if key is None else f", key {label(database, key)}")
+            raise MigrationError(f"{self.name} cannot be read at {place}: {error}") from error
+
+    def _rewind(self) -> IO[bytes]:
+        self._file.seek(0)
+        is_compressed = self._file.read(len(GZIP_MAGIC)) == GZIP_MAGIC
+        self._file.seek(0)
+        return io.BufferedReader(gzip.GzipFile(fileobj=self._file, mode="rb")) if is_compressed else self._file
+
+    def _read_metadata(self, decoder: Decoder, type: int) -> bool:
+        """Read a record that is not a key. Returns False if `type` begins none."""
+        if type == AUX:
+            name = decoder.string()
+            self.metadata[name] = decoder.string()
+        elif type == FUNCTION:
+            self._libraries.append(decoder.string())
+        elif type == MODULE_AUX:
+            skip_module_data(decoder)
+        elif type == FREQUENCY:
+            decoder.take(1)
+        elif type in HINTS:
+            decoder.lengths(HINTS[type])
+        else:
+            return False
+        return True
+
+
+def read_header(data: IO[bytes]) -> int:
+    """The RDB version of a file."""
+    header = HEADER.fullmatch(data.read(HEADER_BYTES))
+    if header is None:
+        raise ValueError("it is not an RDB file, which begins with REDIS or VALKEY and a version")
+    return int(header[1])
+
+
+def write_dump(file: IO[bytes], libraries: list[bytes], entries: Iterable[Entry], *, compress: bool) -> None:
+    """Write a complete RDB file."""
+    with gzip.GzipFile("", "wb", 6, file) if compress else contextlib.nullcontext(file) as output:
+        checksum = 0
+        for record in records(libraries, entries):
+            output.write(record)
+            checksum = crc64(record, checksum)
+        output.write(checksum.to_bytes(CHECKSUM_BYTES, "little"))
+
+
+def records(libraries: list[bytes], entries: Iterable[Entry]) -> Iterator[bytes]:
+    """Everything before the checksum."""
+    yield b"REDIS0010"
+    for code in libraries:
+        yield FUNCTION.to_bytes() + encoder.string(code)
+    selected = None
+    for database, key, value, expires_ms in entries:
+        assert not isinstance(value, Unsupported)
+        if database != selected:
+            selected = database
+            yield SELECT.to_bytes() + encoder.length(database)
+        if expires_ms is not None:
+            yield EXPIRY_MS.to_bytes() + encoder.MILLISECONDS.pack(expires_ms)
+        type, body = encoder.encode(value)
+        yield type + encoder.string(key) + body
+    yield END.to_bytes()

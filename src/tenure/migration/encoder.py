@@ -1,0 +1,62 @@
+"""Encodes values in version 10 of RDB, which tenure, Redis since 7.0 and every Valkey read."""
+
+from __future__ import annotations
+
+import struct
+
+from tenure.migration.values import Collection, ConsumerGroup, Stream
+
+STRING, STREAM = b"\x00", b"\x13"
+COLLECTIONS = {"list": b"\x01", "set": b"\x02", "hash": b"\x04", "zset": b"\x05"}
+MILLISECONDS = struct.Struct("<q")
+
+
+def length(number: int) -> bytes:
+    """An unsigned integer of variable size."""
+    if number < 1 << 6:
+        return number.to_bytes(1)
+    if number < 1 << 14:
+        return (0x4000 | number).to_bytes(2)
+    return b"\x80" + number.to_bytes(4) if number < 1 << 32 else b"\x81" + number.to_bytes(8)
+
+
+def string(data: bytes) -> bytes:
+    """A string, uncompressed."""
+    return length(len(data)) + data
+
+
+def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
+    """The type of a value and its body. In a file, the key stands between them."""
+    if isinstance(value, bytes):
+        return STRING, string(value)
+    if isinstance(value, Stream):
+        return STREAM, encode_stream(value)
+    if value.kind == "zset":
+        parts = [string(member) + struct.pack("<d", float(score)) for member, score in value.pairs()]
+    elif value.kind == "hash":
+        parts = [string(field) + string(content) for field, content in value.pairs()]
+    else:
+        parts = list(map(string, value.elements))
+    return COLLECTIONS[value.kind], counted(parts)
+
+
+def counted(parts: list[bytes]) -> bytes:
+    """The number of parts, followed by the parts."""
+    return length(len(parts)) + b"".join(parts)
+
+
+def encode_stream(stream: Stream) -> bytes:
+    """A stream in the layout of Redis 7.0."""
+    numbers = (stream.length, *stream.last_id, *stream.first_id, *stream.max_deleted_id, stream.entries_added)
+    nodes = [string(base) + string(listpack) for base, listpack in stream.nodes]
+    groups = [string(name) + encode_group(group) for name, group in stream.groups.items()]
+    return counted(nodes) + b"".join(map(length, numbers)) + counted(groups)
+
+
+def encode_group(group: ConsumerGroup) -> bytes:
+    """A consumer group, without its name."""
+    pending = [id + MILLISECONDS.pack(ms) + length(count) for id, (ms, count) in sorted(group.pending.items())]
+    consumers = [
+        string(name) + MILLISECONDS.pack(one.seen_ms) + counted(one.pending) for name, one in group.consumers.items()
+    ]
+    return b"".join(map(length, (*group.last_id, group.entries_read))) + counted(pending) + counted(consumers)

@@ -1,0 +1,263 @@
+"""`Follower`: copies a server that is in use, keeps up with its writes, and finishes when the operator switches over.
+
+The target belongs to the follower until then: it starts empty, no key expires in it, and no client may write to it.
+A switch succeeds only if no client has written to the source from before the comparison until after it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import tempfile
+import time
+from typing import TYPE_CHECKING
+
+from tenure.migration import held_ttls
+from tenure.migration.connection import RETRY_S, Interrupted
+from tenure.migration.copying import Copier, connected, expiring
+from tenure.migration.dump_file import DumpFile
+from tenure.migration.replay import Checkpoint, Replay
+from tenure.migration.replica import Replica
+from tenure.migration.report import MigrationError, Report
+from tenure.migration.server import CHECKPOINT, Server
+from tenure.migration.values import label
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.migration.report import Progress
+
+COPYING = b"copying"  # in place of the checkpoint, until the dump is loaded
+POLL_S = 0.1
+QUIET_S = 0.5
+RECONNECT_S = 0.5
+STATUS_S = 1.0
+START_AGAIN = "add --replace to delete all keys of the target and copy them again"
+
+
+def follow(
+    source: str,
+    target: str,
+    progress: Progress,
+    switch_requested: Callable[[], bool],
+    *,
+    replace: bool,
+    check: bool,
+    drop_field_ttls: bool,
+) -> Report:
+    """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
+    with contextlib.closing(Server(source)) as origin, connected(target) as server:
+        copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)
+        return Follower(origin, copier, progress, switch_requested, may_restart=replace, check=check).run()
+
+
+class Follower:
+    """One run of `tenure import --follow`."""
+
+    def __init__(
+        self,
+        source: Server,
+        copier: Copier,
+        progress: Progress,
+        switch_requested: Callable[[], bool],
+        *,
+        may_restart: bool,
+        check: bool,
+    ) -> None:
+        self._source = source
+        self._target = copier.target
+        self._copier = copier
+        self._progress = progress
+        self._switch_requested = switch_requested
+        self._may_restart = may_restart
+        self._check = check
+        self._replay: Replay | None = None
+
+    def run(self) -> Report:
+        """Follow, through broken links and elections, until the switch is complete."""
+        self._inspect_target()
+        lost_at = None
+        while True:
+            try:
+                with contextlib.closing(Replica(self._source.url)) as replica:
+                    replay = self._synchronize(replica)
+                    lost_at = None
+                    self._keep_up(replica, replay)
+                    self._switch(replica, replay)
+                break
+            except Interrupted as error:
+                if self._replay is None:
+                    raise
+                if lost_at is None:
+                    lost_at = time.monotonic()
+                    self._progress.note(f"{error}; reconnecting")
+                    self._progress.begin("reconnecting")
+                if self._switch_requested() and time.monotonic() - lost_at > RETRY_S:
+                    self._release_ttls()
+                    self._copier.report.refused["the source's last writes"] = f"nothing was compared: {error}"
+                    break
+                time.sleep(RECONNECT_S)
+        self._target.call(b"DEL", CHECKPOINT)
+        self._copier.report.copied = sum(self._target.key_counts().values())
+        return self._copier.report
+
+    # -------------------------------------------------------------------------------------------------------- beginning
+
+    def _inspect_target(self) -> None:
+        """Continue from the target's checkpoint, if it has one."""
+        stored = self._target.call(b"GET", CHECKPOINT)
+        if stored is None:
+            self._require_empty_target()
+        elif checkpoint := Checkpoint.decode(stored):
+            # What the target refused in the previous run is not known any more.
+            self._replay = Replay(self._target, checkpoint, self._progress, exact=False)
+        elif not self._may_restart:
+            raise MigrationError(f"another import has not finished its first copy: if it has ended, {START_AGAIN}")
+
+    def _require_empty_target(self) -> None:
+        if count := sum(self._target.key_counts().values()):
+            raise MigrationError(
+                f"--follow needs an empty target, but {self._target.name} has {count} keys: "
+                "delete them with FLUSHALL, or import without --follow"
+            )
+
+    def _synchronize(self, replica: Replica) -> Replay:
+        """Continue behind the checkpoint if the source can, or load its dump."""
+        source = self._source
+        if source.major_version < 7 or len(source.cluster_primaries()) > 1:
+            raise MigrationError(
+                f"{source.name} is older than Redis 7.0 or part of a Redis Cluster: "
+                "stop the writers and import without --follow"
+            )
+        source.require(0, [(b"SCAN", b"0"), (b"DUMP", CHECKPOINT)])  # a missing permission must not wait for the switch
+        self._progress.begin("waiting for the source")
+        replication_id, offset = (None, 0) if self._replay is None else self._replay.checkpoint[:2]
+        if replica.request(replication_id, offset) and self._replay is not None:
+            replica.start()
+            self._progress.note(f"continuing at replication offset {offset}")
+        elif self._replay is None or self._may_restart:
+            self._replay = None
+            self._replay = self._load_dump(replica)
+        else:
+            raise MigrationError(
+                f"{source.name} no longer has the writes that the target lacks: it was restarted, or its "
+                f"repl-backlog-size is too small; {START_AGAIN}"
+            )
+        self._may_restart = False  # a source that restarts empty must not erase the only copy of its data
+        self._replay.restart(replica.replication_id, self._target.skew_ms - source.skew_ms)
+        return self._replay
+
+    def _load_dump(self, replica: Replica) -> Replay:
+        target, skew_ms, report = self._target, self._source.skew_ms, self._copier.report
+        with tempfile.TemporaryFile() as file:
+            replica.receive_dump(file, self._progress)
+            replica.start()
+            dump = DumpFile(file, f"the dump of {self._source.name}")
+            dump.verify(self._progress)
+            if self._may_restart and target.call(b"EXISTS", CHECKPOINT):
+                target.call(b"FLUSHALL")
+            self._require_empty_target()
+            target.call(b"SET", CHECKPOINT, COPYING)
+            self._copier.write(
+                entry if entry.expires_ms is None else entry._replace(expires_ms=entry.expires_ms - skew_ms)
+                for entry in dump.entries(self._progress, "copying")
+            )
+        self._copier.load_libraries(dump.libraries())
+        checkpoint = Checkpoint(replica.replication_id, replica.offset, int(dump.metadata.get(b"repl-stream-db", 0)))
+        target.call(b"SET", CHECKPOINT, checkpoint.encode())
+        self._progress.note(f"first copy: {report.copied} keys copied, {len(report.refused)} not copied")
+        for name, reason in itertools.islice(report.refused.items(), 10):
+            self._progress.note(f"not copied: {name}: {reason}")
+        return Replay(target, checkpoint, self._progress, exact=not report.refused)
+
+    # -------------------------------------------------------------------------------------------------------- following
+
+    def _source_offset(self) -> int:
+        return int(self._source.info(b"replication")["master_repl_offset"])
+
+    def _step(self, replica: Replica, replay: Replay) -> None:
+        replay.apply(replica.commands(POLL_S))
+        replica.applied_offset = replay.checkpoint.offset
+
+    def _catch_up(self, replica: Replica, replay: Replay) -> None:
+        """Apply everything that the source has done until now."""
+        offset = self._source_offset()
+        self._step(replica, replay)  # notices a broken link even if a restarted source counts from 0 again
+        while replay.checkpoint.offset < offset:
+            self._step(replica, replay)
+
+    def _follow_for(self, seconds: float, replica: Replica, replay: Replay) -> None:
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            self._step(replica, replay)
+
+    def _keep_up(self, replica: Replica, replay: Replay) -> None:
+        self._progress.begin("catching up")
+        self._catch_up(replica, replay)
+        self._progress.note("caught up; following the source's writes")
+        status_at = 0.0
+        while not self._switch_requested():
+            self._step(replica, replay)
+            if time.monotonic() > status_at:
+                status_at = time.monotonic() + STATUS_S
+                behind = max(0, self._source_offset() - replay.checkpoint.offset)
+                self._progress.begin(f"following: {replay.client_writes:,} writes, {behind:,} bytes behind")
+
+    # -------------------------------------------------------------------------------------------------------- switching
+
+    def _switch(self, replica: Replica, replay: Replay) -> None:
+        self._catch_up(replica, replay)
+        for attempt in itertools.count():
+            if attempt == 1:
+                self._progress.note("clients still write to the source; the switch waits until they have stopped")
+            self._progress.begin("waiting for the writers to stop")
+            writes = replay.client_writes
+            self._follow_for(QUIET_S, replica, replay)
+            self._catch_up(replica, replay)
+            if replay.client_writes != writes:
+                continue
+            # From here on, keys may be newer than the checkpoint or expire, so a later write may not replay exactly.
+            exact, replay.exact = replay.exact, False
+            self._copier.report = Report()
+            if not exact:
+                self._repair(replica, replay)
+            if self._check:
+                self._compare(replica, replay)
+            self._release_ttls()
+            self._catch_up(replica, replay)
+            if replay.client_writes == writes:
+                return
+
+    def _repair(self, replica: Replica, replay: Replay) -> None:
+        """Make the target equal to the source, which is quiet now."""
+        copier, report = self._copier, self._copier.report
+        copier.write(copier.differing(copier.supported(self._source.entries(self._progress, "finding differences"))))
+        copier.load_libraries(self._source.libraries())
+        surplus = self._surplus()
+        self._catch_up(replica, replay)  # raises if the keys are missing because the source has restarted
+        for database, keys in surplus:
+            self._target.call(b"DEL", *keys, database=database)
+        self._progress.note(f"{report.copied} keys copied again, {sum(len(keys) for _, keys in surplus)} deleted")
+
+    def _compare(self, replica: Replica, replay: Replay) -> None:
+        self._copier.compare(self._source.entries(self._progress, "comparing"))
+        surplus = self._surplus()
+        self._catch_up(replica, replay)  # removes the keys that have expired in the source meanwhile
+        for database, keys in surplus:
+            found = self._target.read(database, keys)
+            self._copier.report.different += (label(database, one.key) for one in found if one and not expiring(one))
+
+    def _surplus(self) -> list[tuple[int, list[bytes]]]:
+        """Batches of the target's keys that the source lacks, or that are only fragments of a refused value."""
+        surplus, refused = [], self._copier.report.refused
+        for database, keys in self._target.keys(self._progress, "looking for deleted keys"):
+            found = zip(keys, self._source.require(database, [(b"EXISTS", key) for key in keys]), strict=True)
+            if batch := [key for key, exists in found if not exists or label(database, key) in refused]:
+                surplus.append((database, batch))
+        return surplus
+
+    def _release_ttls(self) -> None:
+        for database, keys in self._target.keys(self._progress, "starting the TTLs"):
+            stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
+            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
+            self._target.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

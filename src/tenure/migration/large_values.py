@@ -1,0 +1,103 @@
+"""Writes a collection that is too large for one command.
+
+It is built in parts under a temporary name and then renamed, so clients never see half of it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._redis.encodings.rdb import sealed
+from tenure.migration.connection import ErrorReply
+from tenure.migration.encoder import encode
+from tenure.migration.values import Collection, Stream
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from tenure.migration.connection import Command
+    from tenure.migration.server import Server
+
+T = TypeVar("T")
+
+PART_BYTES = 1 << 20
+PART_ELEMENTS = 1000
+ADD = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
+HASH_TAG = re.compile(rb"[^{]*\{[^}]+\}")
+BUSY_KEY = ErrorReply("BUSYKEY Target key name already exists.")
+
+
+def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Lists of a bounded length and size. A larger element has a list of its own."""
+    part: list[T] = []
+    total = 0
+    for element in elements:
+        size = size_of(element)
+        if part and (total + size > PART_BYTES or len(part) == PART_ELEMENTS):
+            yield part
+            part, total = [], 0
+        part.append(element)
+        total += size
+    if part:
+        yield part
+
+
+def command_bytes(command: Command) -> int:
+    """The size of all arguments."""
+    return sum(map(len, command))
+
+
+def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
+    """An error if the target would hang up on one of these commands."""
+    size, limit = max(max(map(len, command)) for command in commands), target.max_argument_bytes
+    return ErrorReply(f"a value of {size} bytes exceeds the target's limit of {limit}") if size > limit else None
+
+
+def write_in_parts(
+    target: Server, database: int, key: bytes, value: Collection | Stream, expires_ms: int, *, replace: bool
+) -> ErrorReply | None:
+    """Do what RESTORE does; returns its error. After an interruption, the whole call may be repeated."""
+    temporary = (key if HASH_TAG.match(key) else b"{%b}" % key) + b":tenure:partial"  # in the key's hash slot
+    _, exists = target.run_once(database, [(b"DEL", temporary), (b"EXISTS", key)])
+    if exists == 1 and not replace:
+        return BUSY_KEY
+    commands = stream_commands(temporary, value) if isinstance(value, Stream) else collection_commands(temporary, value)
+    error = None
+    for part in in_parts(commands, command_bytes):
+        if error := oversized(target, part) or first_error(target.run_once(database, part)):
+            break
+    else:
+        expire = [(b"PEXPIREAT", temporary, b"%d" % expires_ms)] if expires_ms else []
+        replies = target.run_once(database, [*expire, (b"RENAME" if replace else b"RENAMENX", temporary, key)])
+        has_expired = expires_ms and replies[-1] == "ERR no such key"
+        error = None if has_expired else BUSY_KEY if replies[-1] == 0 else first_error(replies)
+    target.run_once(database, [(b"DEL", temporary)])
+    return error
+
+
+def first_error(replies: Iterable[object]) -> ErrorReply | None:
+    """The first reply that is an error."""
+    return next((reply for reply in replies if isinstance(reply, ErrorReply)), None)
+
+
+def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
+    """The commands that build a list, set, hash or sorted set."""
+    elements: Iterable[Command]
+    if value.kind == "zset":
+        elements = ((score, member) for member, score in value.pairs())
+    else:
+        elements = value.pairs() if value.kind == "hash" else zip(value.elements)
+    for part in in_parts(elements, command_bytes):
+        yield [ADD[value.kind], key, *(argument for element in part for argument in element)]
+
+
+def stream_commands(key: bytes, stream: Stream) -> Iterator[Command]:
+    """The commands that build a stream. Groups come by RESTORE: no other command makes a deleted entry pending."""
+    empty = dataclasses.replace(stream, nodes=[], length=0, last_id=(0, 0), first_id=(0, 0), max_deleted_id=(0, 0))
+    yield b"RESTORE", key, b"0", sealed(b"".join(encode(empty)))
+    for id, fields in stream.entries():
+        yield b"XADD", key, b"%d-%d" % id, *fields
+    counters = (b"ENTRIESADDED", b"%d" % stream.entries_added, b"MAXDELETEDID", b"%d-%d" % stream.max_deleted_id)
+    yield b"XSETID", key, b"%d-%d" % stream.last_id, *counters

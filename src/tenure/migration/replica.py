@@ -1,0 +1,207 @@
+"""`Replica`: receives a server's dump and then its writes, by Redis's replication protocol (PSYNC).
+
+A server drops a replica that reads too slowly or stops acknowledging. So a thread receives the writes into a temporary
+file and sends the acknowledgements, however long the target takes to load the dump or to elect a leader.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+import threading
+import time
+from typing import IO, TYPE_CHECKING
+
+from tenure.migration.connection import REPLY_S, TRANSIENT, Connection, Interrupted, pack
+from tenure.migration.report import MigrationError
+
+if TYPE_CHECKING:
+    from tenure.migration.report import Progress
+
+CHUNK_BYTES = 1 << 16
+ACKNOWLEDGE_S = 0.1
+
+
+class Spool:
+    """A queue of bytes on disk, between one thread that puts and one that gets."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._changed = threading.Condition()
+        self._start = self._end = 0
+        self._failure: MigrationError | None = None
+
+    def put(self, data: bytes) -> None:
+        """Append bytes."""
+        with self._changed:
+            if self._start == self._end > CHUNK_BYTES:
+                self._start = self._end = self._file.truncate(0)
+            while data:
+                written = os.pwrite(self._file.fileno(), data, self._end)
+                self._end += written
+                data = data[written:]
+            self._changed.notify()
+
+    def fail(self, failure: MigrationError) -> None:
+        """Make `get` raise once the queue is empty."""
+        with self._changed:
+            self._failure = failure
+            self._changed.notify()
+
+    def get(self, most_bytes: int, timeout_s: float) -> bytes:
+        """The next bytes; none if the time runs out."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._start < self._end or self._failure, timeout_s)
+            if self._start == self._end and self._failure is not None:
+                raise self._failure
+            data = os.pread(self._file.fileno(), min(self._end - self._start, most_bytes), self._start)
+            self._start += len(data)
+            return data
+
+
+class CommandParser:
+    """Splits a replication stream into commands. It keeps its place within a command, so nothing is parsed twice."""
+
+    def __init__(self, offset: int) -> None:
+        self._offset = offset  # of the buffer's beginning
+        self._buffer = bytearray()
+        self._command: list[bytes] = []
+        self._missing = 0
+
+    def feed(self, data: bytes) -> list[tuple[list[bytes], int]]:
+        """The commands that `data` completes, each with the offset of its end."""
+        buffer, commands, at = self._buffer, [], 0
+        buffer += data
+        while (line_end := buffer.find(b"\r\n", at)) >= 0:
+            digits = buffer[at + 1 : line_end]
+            if buffer[at] != ord("$" if self._missing else "*") or not digits.isdigit():
+                raise MigrationError(f"the replication stream is malformed at offset {self._offset + at}")
+            if not self._missing:
+                self._command, self._missing, at = [], int(digits), line_end + 2
+                continue
+            end = line_end + 2 + int(digits)
+            if end + 2 > len(buffer):
+                break
+            self._command.append(bytes(buffer[line_end + 2 : end]))
+            self._missing, at = self._missing - 1, end + 2
+            if not self._missing:
+                commands.append((self._command, self._offset + at))
+        del buffer[:at]
+        self._offset += at
+        return commands
+
+
+class Replica:
+    """One replication link. Call `request`, then `receive_dump` if it says so, then `start`, then `commands`.
+
+    Attributes:
+        replication_id: identifies the source's history of writes.
+        offset: where in that history the link begins.
+        applied_offset: what to acknowledge to the source, whose WAIT and INFO rely on it.
+    """
+
+    def __init__(self, url: str) -> None:
+        self.replication_id = ""
+        self.offset = self.applied_offset = 0
+        self._resources = contextlib.ExitStack()
+        self._connection = self._resources.enter_context(contextlib.closing(Connection(url)))
+        self._closing = threading.Event()
+
+    def close(self) -> None:
+        """End the link."""
+        self._closing.set()
+        self._resources.close()
+
+    def request(self, replication_id: str | None, offset: int) -> bool:
+        """Ask for the writes after `offset`. Returns False if the source begins with a dump instead."""
+        position = (b"?", b"-1") if replication_id is None else (replication_id.encode(), b"%d" % (offset + 1))
+        self._connection.run([(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")])
+        self._connection.run([(b"REPLCONF", b"version", b"9.0.0")])  # Valkey sends field TTLs to no older replica
+        with self._connection.guarded():
+            self._connection.socket.sendall(pack((b"PSYNC", *position)))
+        reply = self._line().decode(errors="replace")
+        match reply.split():
+            case ["+CONTINUE", id]:
+                self.replication_id, self.offset, self.applied_offset = id, offset, offset
+                return True
+            case ["+FULLRESYNC", id, start] if start.isdecimal():
+                self.replication_id, self.offset = id, int(start)
+                return False
+        if reply[1:].startswith(TRANSIENT):
+            raise Interrupted(f"{self._connection.name}: {reply[1:]}")
+        raise MigrationError(
+            f"{self._connection.name} does not accept a replica ({reply[1:]}): allow PSYNC and REPLCONF for this user, "
+            "or stop the writers and import without --follow"
+        )
+
+    def receive_dump(self, file: IO[bytes], progress: Progress) -> None:
+        """Write the source's dump to `file`. Its header gives either its size or the mark that ends it."""
+        header = self._line()
+        if header.startswith(b"$EOF:"):
+            progress.begin("receiving the dump")
+            mark, tail = header[5:], b""
+            while tail != mark:  # nothing follows the mark before the first acknowledgement
+                data = tail + self._receive(CHUNK_BYTES)
+                file.write(data[: -len(mark)])
+                tail = data[-len(mark) :]
+        elif header[1:].isdigit():
+            left = int(header[1:])
+            progress.begin("receiving the dump", left)
+            while left:
+                size = file.write(self._receive(min(left, CHUNK_BYTES)))
+                progress.advance(size)
+                left -= size
+        else:
+            raise MigrationError(f"{self._connection.name} sends no dump, but {header!r}")
+
+    def start(self) -> None:
+        """Begin to receive the source's writes."""
+        self._spool = Spool(self._resources.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
+        self._parser = CommandParser(self.offset)
+        thread = threading.Thread(target=self._receive_writes, name="tenure-replica", daemon=True)
+        thread.start()
+        self._resources.callback(thread.join)
+
+    def commands(self, timeout_s: float) -> list[tuple[list[bytes], int]]:
+        """The next commands, each with the offset of its end; none if the time runs out."""
+        return self._parser.feed(self._spool.get(CHUNK_BYTES, timeout_s))
+
+    def _receive(self, most_bytes: int) -> bytes:
+        with self._connection.guarded():
+            return self._receive_unguarded(most_bytes)
+
+    def _receive_unguarded(self, most_bytes: int) -> bytes:
+        if data := self._connection.socket.recv(most_bytes):
+            return data
+        raise ConnectionError("the server closed the replication link")
+
+    def _line(self) -> bytes:
+        """The next line. While a server prepares its dump, it sends bare newlines."""
+        line = b""
+        while not line.endswith(b"\r\n") and len(line) < CHUNK_BYTES:
+            line = (line + self._receive(1)).lstrip(b"\n")
+        return line[:-2]
+
+    def _receive_writes(self) -> None:
+        socket = self._connection.socket
+        socket.settimeout(ACKNOWLEDGE_S)
+        heard, acknowledged = time.monotonic(), 0.0
+        try:
+            while not self._closing.is_set():
+                with self._connection.guarded():
+                    if time.monotonic() - acknowledged >= ACKNOWLEDGE_S:
+                        socket.sendall(pack((b"REPLCONF", b"ACK", b"%d" % self.applied_offset)))
+                        acknowledged = time.monotonic()
+                    try:
+                        data = self._receive_unguarded(16 * CHUNK_BYTES)
+                    except TimeoutError:
+                        if time.monotonic() - heard > REPLY_S:  # even an idle server pings its replicas
+                            raise
+                        continue
+                heard = time.monotonic()
+                self._spool.put(data)
+        except Interrupted as error:
+            self._spool.fail(error)
+        except OSError as error:
+            self._spool.fail(MigrationError(f"cannot buffer writes in {tempfile.gettempdir()} ({error}): set TMPDIR"))

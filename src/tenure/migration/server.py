@@ -1,0 +1,179 @@
+"""`Server`: the keys and functions of a running Redis, Valkey or tenure cluster, read with ordinary commands."""
+
+from __future__ import annotations
+
+import collections
+import functools
+import re
+from typing import TYPE_CHECKING, Any
+
+from tenure.migration import held_ttls
+from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
+from tenure.migration.decoder import decode_payload
+from tenure.migration.report import MigrationError
+from tenure.migration.values import Entry, Unsupported, now_ms
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from tenure.migration.connection import Command
+    from tenure.migration.report import Progress
+
+BATCH_KEYS = 500
+USUAL_DATABASES = 16
+CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
+NO_TTL, NO_KEY = -1, -2
+IGNORED_SKEW_MS = 500
+DEFAULT_MAX_ARGUMENT_BYTES = 512 << 20
+LAST_DATE_MS = 2**63 - 1
+
+
+class Server:
+    """A server at a URL. It connects on first use, and again after a failure. One thread at a time."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.name = display_name(url)
+        self._connections: dict[tuple[int, str | None], Connection] = {}
+
+    def close(self) -> None:
+        """Close all connections."""
+        for connection in self._connections.values():
+            connection.close()
+
+    # --------------------------------------------------------------------------------------------------------- commands
+
+    def connection(self, database: int = 0, node: str | None = None) -> Connection:
+        """An open connection that has selected `database`."""
+        connection = self._connections.get((database, node))
+        if connection is None or connection.closed:
+            connection = self._connections[database, node] = Connection(self.url, database, node)
+        return connection
+
+    def run_once(self, database: int, commands: Sequence[Command]) -> list[Any]:
+        """The replies to commands, errors included. Follows the redirections of a Redis Cluster."""
+        replies = self.connection(database).run(commands)
+        moved = collections.defaultdict(list)
+        for index, reply in enumerate(replies):
+            if isinstance(reply, ErrorReply) and reply.startswith("MOVED "):
+                moved[reply.split()[-1]].append(index)
+        for node, indexes in moved.items():
+            again = self.connection(database, node).run([commands[index] for index in indexes])
+            for index, reply in zip(indexes, again, strict=True):
+                replies[index] = reply
+        return replies
+
+    def run(self, database: int, commands: Sequence[Command]) -> list[Any]:
+        """Like `run_once` for idempotent commands, which are repeated after an interruption."""
+        return retrying(lambda: self.run_once(database, commands))
+
+    def require(self, database: int, commands: Sequence[Command]) -> list[Any]:
+        """Like `run`, but an error reply ends the migration."""
+        replies = self.run(database, commands)
+        for command, reply in zip(commands, replies, strict=True):
+            if isinstance(reply, ErrorReply):
+                raise MigrationError(f"{self.name} refuses {command[0].decode()}: {reply}")
+        return replies
+
+    def call(self, *command: bytes, database: int = 0) -> Any:
+        """The reply to one idempotent command that must succeed."""
+        return self.require(database, [command])[0]
+
+    def _optional(self, *command: bytes) -> Any:
+        """The reply to a command that old or hosted servers refuse; None if this one does."""
+        reply = self.run(0, [command])[0]
+        return None if isinstance(reply, ErrorReply) else reply
+
+    # ------------------------------------------------------------------------------------------------------------ facts
+
+    def info(self, section: bytes) -> dict[str, str]:
+        """The fields of a section of INFO."""
+        return dict(re.findall(r"^(\w+):(.*)\r$", self.call(b"INFO", section).decode(errors="replace"), re.MULTILINE))
+
+    @functools.cached_property
+    def major_version(self) -> int:
+        """The major version of Redis that the server is, or is compatible with."""
+        return int(self.info(b"server").get("redis_version", "7").partition(".")[0])
+
+    @functools.cached_property
+    def skew_ms(self) -> int:
+        """How far the server's clock is ahead of this machine's; 0 if they nearly agree, so that dates stay exact."""
+        before, reply, after = now_ms(), self._optional(b"TIME"), now_ms()
+        theirs = after if reply is None else int(reply[0]) * 1000 + int(reply[1]) // 1000
+        return 0 if before - IGNORED_SKEW_MS <= theirs <= after + IGNORED_SKEW_MS else theirs - after
+
+    def date_ms(self, local_ms: int) -> int:
+        """A date of this machine by the server's clock."""
+        return min(max(local_ms + self.skew_ms, 1), LAST_DATE_MS)
+
+    @functools.cached_property
+    def max_argument_bytes(self) -> int:
+        """The server closes the connection of a client that sends a longer argument."""
+        setting = self._optional(b"CONFIG", b"GET", b"proto-max-bulk-len")
+        return int(setting[1]) if setting else DEFAULT_MAX_ARGUMENT_BYTES
+
+    def has_database(self, database: int) -> bool:
+        """Whether clients can select this database."""
+        if database == 0 or (database, None) in self._connections:
+            return True
+        return not isinstance(self.run(0, [(b"SELECT", b"%d" % database), (b"SELECT", b"0")])[0], ErrorReply)
+
+    def key_counts(self) -> dict[int, int]:
+        """The number of keys in each database that has any."""
+        # A follower's INFO may lag behind the cluster, whereas DBSIZE is linearizable.
+        listed = re.findall(rb"^db(\d+):", self.call(b"INFO", b"keyspace"), re.MULTILINE)
+        others = sorted({*range(USUAL_DATABASES), *map(int, listed)} - {0})
+        commands = [command for database in others for command in ((b"SELECT", b"%d" % database), (b"DBSIZE",))]
+        replies = self.run(0, [*commands, (b"SELECT", b"0")])
+        counts = {0: self.call(b"DBSIZE")}
+        for database, selected, count in zip(others, replies[::2], replies[1::2], strict=False):
+            if not isinstance(selected, ErrorReply):
+                counts[database] = count
+            elif b"%d" % database in listed:
+                raise MigrationError(f"{self.name} refuses SELECT {database}: {selected}")
+        return {database: count for database, count in counts.items() if count}
+
+    def cluster_primaries(self) -> list[str]:
+        """The "host:port" of every primary if the server is part of a Redis Cluster."""
+        slots = self._optional(b"CLUSTER", b"SLOTS") or ()
+        return sorted({f"{(primary[0] or b'').decode()}:{primary[1]}" for _, _, primary, *_ in slots})
+
+    # --------------------------------------------------------------------------------------------------------- contents
+
+    def libraries(self) -> list[bytes]:
+        """The source code of the function libraries."""
+        found = self._optional(b"FUNCTION", b"LIST", b"WITHCODE") or ()
+        return [dict(zip(one[::2], one[1::2], strict=True))[b"library_code"] for one in found]
+
+    def keys(self, progress: Progress, activity: str) -> Iterator[tuple[int, list[bytes]]]:
+        """Every key once, in batches of one database."""
+        counts = self.key_counts()
+        progress.begin(activity, sum(counts.values()))
+        for database in counts:
+            seen = {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
+            cursor = None
+            while cursor != b"0":
+                cursor, found = self.call(b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_KEYS, database=database)
+                keys = [key for key in dict.fromkeys(found) if key not in seen]
+                seen.update(keys)
+                yield database, keys
+                progress.advance(len(keys))
+
+    def entries(self, progress: Progress, activity: str) -> Iterator[Entry]:
+        """Every key with its value. Each is read at a moment of its own."""
+        for database, keys in self.keys(progress, activity):
+            yield from filter(None, self.read(database, keys))
+
+    def read(self, database: int, keys: list[bytes]) -> Iterator[Entry | None]:
+        """The entries of these keys; None for a key that does not exist."""
+        payloads = self.run(database, [(b"DUMP", key) for key in keys])
+        name, base_ms = (b"PEXPIRETIME", -self.skew_ms) if self.major_version >= 7 else (b"PTTL", now_ms())
+        expiries = self.run(database, [(name, key) for key in keys])
+        for key, payload, expiry in zip(keys, payloads, expiries, strict=True):
+            if isinstance(error := payload, ErrorReply) or isinstance(error := expiry, ErrorReply):
+                yield Entry(database, key, Unsupported(f"{self.name} answers {error}"), None)
+            elif payload is None or expiry == NO_KEY:
+                yield None
+            else:
+                expires_ms = None if expiry == NO_TTL else held_ttls.released(expiry) + base_ms
+                yield Entry(database, key, decode_payload(payload), expires_ms)

@@ -1,0 +1,249 @@
+"""Copies DynamoDB tables from one endpoint to another with boto3, and compares them.
+
+As with Redis keys, an item that the target already has counts as copied, so a copy is continued by running it again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from tenure.migration.report import MigrationError, Report
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from tenure.migration.report import Progress
+
+Item = dict[str, Any]
+
+READ_BATCH, WRITE_BATCH = 100, 25  # DynamoDB's limits
+LONGEST_PAUSE_S = 5.0
+AWS_REGION = re.compile(r"\bdynamodb(?:-fips)?\.([a-z]+(?:-[a-z]+)+-\d+)\.")
+
+
+class Endpoint:
+    """A DynamoDB endpoint, with the credentials of an AWS profile or the SDK's default ones."""
+
+    def __init__(self, url: str, profile: str | None) -> None:
+        self.url = url
+        try:
+            session = boto3.Session(profile_name=profile)
+            region = found[1] if (found := AWS_REGION.search(url)) else session.region_name or "us-east-1"
+            config = Config(connect_timeout=10)
+            self._client = session.client("dynamodb", endpoint_url=url, region_name=region, config=config)
+        except (BotoCoreError, ValueError) as error:
+            raise MigrationError(f"{url}: {error}") from error
+
+    def close(self) -> None:
+        """Close its connections."""
+        self._client.close()
+
+    def call(self, operation: str, expected: Sequence[str] = (), **request: Any) -> Any:
+        """The answer to a request. An error with an `expected` code is returned, too: it has the field "Error"."""
+        try:
+            return getattr(self._client, operation)(**request)
+        except (BotoCoreError, ClientError) as error:
+            if isinstance(error, ClientError) and error.response["Error"].get("Code") in expected:
+                return error.response
+            raise MigrationError(f"{self.url}: {error}") from error
+
+    def pages(self, operation: str, last: str, start: str, **request: Any) -> Iterator[Any]:
+        """The pages of a listing, where the field `last` of an answer becomes `start` in the next request."""
+        while True:
+            yield (page := self.call(operation, **request))
+            if last not in page:
+                return
+            request[start] = page[last]
+
+
+def copy_tables(
+    source: Endpoint, target: Endpoint, names: Sequence[str], progress: Progress, *, replace: bool, check: bool
+) -> Report:
+    """Copy the tables with these names, or all tables, and close the endpoints."""
+    report = Report()
+    with contextlib.closing(source), contextlib.closing(target):
+        listing = source.pages("list_tables", "LastEvaluatedTableName", "ExclusiveStartTableName")
+        names = names or [name for page in listing for name in page["TableNames"]]
+        tables = [TableCopy(source, target, name, progress, report) for name in dict.fromkeys(names)]
+        for table in tables:
+            table.create()
+        for table in tables:
+            table.copy_items(replace=replace)
+        for table in tables:
+            if check:
+                table.compare()
+            table.copy_time_to_live()  # last, so that the target deletes nothing before the comparison
+    return report
+
+
+def definition(table: Item) -> Item:
+    """The CreateTable request for a table's description. Encryption keys are left out: they belong to one account."""
+    on_demand = table.get("BillingModeSummary", {}).get("BillingMode") == "PAY_PER_REQUEST"
+
+    def pick(described: Item, *names: str) -> Item:
+        return {name: described[name] for name in names if name in described}
+
+    def capacity(described: Item) -> Item:
+        if on_demand:
+            return pick(described, "OnDemandThroughput")
+        units = pick(described["ProvisionedThroughput"], "ReadCapacityUnits", "WriteCapacityUnits")
+        return {"ProvisionedThroughput": units}
+
+    request = pick(table, "TableName", "KeySchema", "AttributeDefinitions")
+    request |= pick(table, "StreamSpecification", "DeletionProtectionEnabled")
+    request |= pick(table.get("TableClassSummary", {}), "TableClass")
+    request |= {"BillingMode": "PAY_PER_REQUEST" if on_demand else "PROVISIONED"} | capacity(table)
+    fields = ("IndexName", "KeySchema", "Projection")
+    if indexes := table.get("LocalSecondaryIndexes"):
+        request["LocalSecondaryIndexes"] = [pick(index, *fields) for index in indexes]
+    if indexes := table.get("GlobalSecondaryIndexes"):
+        request["GlobalSecondaryIndexes"] = [pick(index, *fields) | capacity(index) for index in indexes]
+    return request
+
+
+def key_types(table: Item) -> dict[str, tuple[str, str]]:
+    """The role and the type of each attribute of a table's primary key."""
+    types = {one["AttributeName"]: one["AttributeType"] for one in table["AttributeDefinitions"]}
+    return {one["AttributeName"]: (one["KeyType"], types[one["AttributeName"]]) for one in table["KeySchema"]}
+
+
+def canonical(item: Item) -> frozenset[object]:
+    """An item, independent of the order of sets and the spelling of numbers."""
+    return frozenset((name, canonical_value(value)) for name, value in item.items())
+
+
+def canonical_value(value: Item) -> object:
+    """The same for one attribute value."""
+    ((type, content),) = value.items()
+    return type, CANONICAL[type](content) if type in CANONICAL else content
+
+
+CANONICAL: dict[str, Callable[[Any], object]] = {
+    "N": Decimal,
+    "NS": lambda numbers: frozenset(map(Decimal, numbers)),
+    "SS": frozenset,
+    "BS": frozenset,
+    "L": lambda values: tuple(map(canonical_value, values)),
+    "M": canonical,
+}
+
+
+def with_pauses() -> Iterator[None]:
+    """An endless loop whose rounds are further and further apart."""
+    pause_s = 0.05
+    while True:
+        yield
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+
+
+class TableCopy:
+    """The steps that copy one table."""
+
+    def __init__(self, source: Endpoint, target: Endpoint, name: str, progress: Progress, report: Report) -> None:
+        self._source = source
+        self._target = target
+        self._name = name
+        self._progress = progress
+        self._report = report
+        self._table = source.call("describe_table", TableName=name)["Table"]
+        self._key_types = key_types(self._table)
+
+    def create(self) -> None:
+        """Create the table in the target unless it exists, and wait until it can be used."""
+        self._progress.begin(f"creating {self._name}")
+        if self._describe_target() is None:
+            arn = self._table["TableArn"]
+            pages = self._source.pages("list_tags_of_resource", "NextToken", "NextToken", ResourceArn=arn)
+            tags = [tag for page in pages for tag in page.get("Tags", ()) if not tag["Key"].startswith("aws:")]
+            self._target.call("create_table", **definition(self._table) | ({"Tags": tags} if tags else {}))
+        for _ in with_pauses():
+            table = self._describe_target()
+            if table is None or table["TableStatus"] == "CREATING":
+                continue
+            if key_types(table) != self._key_types:
+                raise MigrationError(f"table {self._name} has another primary key at {self._target.url}: delete it")
+            return
+
+    def _describe_target(self) -> Any:
+        return self._target.call("describe_table", ["ResourceNotFoundException"], TableName=self._name).get("Table")
+
+    def copy_items(self, *, replace: bool) -> None:
+        """Write the source's items to the target."""
+        for items in self._scan("copying"):
+            wanted = []
+            for item, found in zip(items, [None] * len(items) if replace else self._read(items), strict=True):
+                if found is None:
+                    wanted.append(item)
+                elif found == canonical(item):
+                    self._report.copied += 1
+                else:
+                    self._report.refused[self._label(item)] = "the target has another item; --replace overwrites it"
+            for start in range(0, len(wanted), WRITE_BATCH):
+                self._write(wanted[start : start + WRITE_BATCH])
+
+    def compare(self) -> None:
+        """Report the source's items that the target lacks or has with other attributes."""
+        for items in self._scan("comparing"):
+            for item, found in zip(items, self._read(items), strict=True):
+                if found != canonical(item) and self._label(item) not in self._report.refused:
+                    self._report.different.append(self._label(item))
+
+    def copy_time_to_live(self) -> None:
+        """Let items expire in the target if they do in the source."""
+        wanted, found = (
+            one.call("describe_time_to_live", TableName=self._name)["TimeToLiveDescription"]
+            for one in (self._source, self._target)
+        )
+        if wanted["TimeToLiveStatus"] in ("ENABLED", "ENABLING") and found["TimeToLiveStatus"] == "DISABLED":
+            setting = {"Enabled": True, "AttributeName": wanted["AttributeName"]}
+            self._target.call("update_time_to_live", TableName=self._name, TimeToLiveSpecification=setting)
+
+    def _key(self, item: Item) -> Item:
+        return {name: item[name] for name in self._key_types}
+
+    def _label(self, item: Item) -> str:
+        return f"{self._key(item)} in table {self._name}"
+
+    def _scan(self, activity: str) -> Iterator[list[Item]]:
+        self._progress.begin(f"{activity} {self._name}", self._table.get("ItemCount") or None)
+        request = {"TableName": self._name, "ConsistentRead": True, "Limit": READ_BATCH}
+        for page in self._source.pages("scan", "LastEvaluatedKey", "ExclusiveStartKey", **request):
+            if page["Items"]:
+                yield page["Items"]
+                self._progress.advance(len(page["Items"]))
+
+    def _read(self, items: list[Item]) -> Sequence[object]:
+        """What the target has under the keys of these items, in canonical form; None where it has nothing."""
+        keys, found = list(map(self._key, items)), {}
+        request = {self._name: {"Keys": keys, "ConsistentRead": True}}
+        for _ in with_pauses():
+            answer = self._target.call("batch_get_item", RequestItems=request)
+            for item in answer["Responses"].get(self._name, ()):
+                found[canonical(self._key(item))] = canonical(item)
+            if not (request := answer.get("UnprocessedKeys")):
+                break
+        return [found.get(canonical(key)) for key in keys]
+
+    def _write(self, items: list[Item]) -> None:
+        request = {self._name: [{"PutRequest": {"Item": item}} for item in items]}
+        for _ in with_pauses():
+            answer = self._target.call("batch_write_item", ["ValidationException"], RequestItems=request)
+            if request := answer.get("UnprocessedItems"):
+                continue
+            if "Error" not in answer:
+                self._report.copied += len(items)
+            elif len(items) == 1:
+                self._report.refused[self._label(items[0])] = answer["Error"]["Message"]
+            else:  # one invalid item fails its whole batch
+                for item in items:
+                    self._write([item])
+            return

@@ -1,0 +1,164 @@
+"""Redis keys and values, independent of the server and the encoding that they came from."""
+
+from __future__ import annotations
+
+import itertools
+import struct
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+from tenure._redis.encodings.listpacks import elements_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+StreamId = tuple[int, int]
+Kind = Literal["list", "set", "hash", "zset"]
+
+RAW_ID = struct.Struct(">QQ")
+DELETED, SAME_FIELDS = 1, 2  # flags of a stream entry
+HYPERLOGLOG_HEADER_BYTES = 16
+HYPERLOGLOG_REGISTERS = 16384
+
+
+@dataclass(slots=True)
+class Collection:
+    """A list, set, hash or sorted set.
+
+    In the elements of a hash, fields and values alternate. So do members and scores (as text) in a sorted set.
+    """
+
+    kind: Kind
+    elements: list[bytes]
+    has_field_ttls: bool = False
+
+    def pairs(self) -> Iterator[tuple[bytes, bytes]]:
+        """The fields with their values, or the members with their scores."""
+        return zip(self.elements[::2], self.elements[1::2], strict=True)
+
+
+class Consumer(NamedTuple):
+    """A consumer of a stream, and the raw ids of the entries that it has not acknowledged."""
+
+    seen_ms: int
+    pending: list[bytes]
+
+
+class ConsumerGroup(NamedTuple):
+    """A consumer group. `pending` has the time of the last delivery and the number of deliveries, by raw id."""
+
+    last_id: StreamId
+    entries_read: int
+    pending: dict[bytes, tuple[int, int]]
+    consumers: dict[bytes, Consumer]
+
+
+@dataclass(slots=True)
+class Stream:
+    """A stream. Its nodes stay encoded: each is a raw id and a listpack of entries relative to that id."""
+
+    nodes: list[tuple[bytes, bytes]]
+    length: int
+    last_id: StreamId
+    first_id: StreamId
+    max_deleted_id: StreamId
+    entries_added: int
+    groups: dict[bytes, ConsumerGroup]
+
+    def entries(self) -> Iterator[tuple[StreamId, list[bytes]]]:
+        """Every entry's id, and its alternating fields and values."""
+        for base, listpack in self.nodes:
+            base_ms, base_sequence = RAW_ID.unpack(base)
+            node = elements_of(listpack)
+            shared = node[3 : 3 + int(node[2])]
+            rest = iter(node[4 + len(shared) :])
+            for flags, ms, sequence in zip(rest, rest, rest, strict=True):
+                if int(flags) & SAME_FIELDS:
+                    fields = [one for pair in zip(shared, rest, strict=False) for one in pair]
+                else:
+                    fields = list(itertools.islice(rest, 2 * int(next(rest, b""))))
+                next(rest, None)  # the entry's size, for reading backwards
+                if not int(flags) & DELETED:
+                    yield ((base_ms + int(ms)) % 2**64, (base_sequence + int(sequence)) % 2**64), fields
+
+
+class Unsupported(NamedTuple):
+    """A value that cannot be copied."""
+
+    reason: str
+
+
+Value = bytes | Collection | Stream | Unsupported
+
+
+class Entry(NamedTuple):
+    """A key with its value. `expires_ms` is Unix time by this machine's clock."""
+
+    database: int
+    key: bytes
+    value: Value
+    expires_ms: int | None
+
+
+def now_ms() -> int:
+    """Unix time by this machine's clock."""
+    return time.time_ns() // 1_000_000
+
+
+def label(database: int, key: bytes) -> str:
+    """How messages name a key."""
+    return f"{key!r} in database {database}" if database else repr(key)
+
+
+def size_bytes(value: Value) -> int:
+    """Roughly how much a server has to store for a value."""
+    if isinstance(value, Collection):
+        return sum(map(len, value.elements)) + 64 * len(value.elements)
+    if isinstance(value, Stream):
+        return sum(len(listpack) for _, listpack in value.nodes) + 256 * value.length
+    return len(value) if isinstance(value, bytes) else 0
+
+
+def same_value(one: Value, other: Value) -> bool:
+    """Whether two values hold the same data."""
+    return not isinstance(one, Unsupported) and (one == other or contents(one) == contents(other))
+
+
+def contents(value: Value) -> object:
+    """A value without what may differ between a Redis and its own replica: encodings, caches, delivery statistics."""
+    match value:
+        case Collection(kind="set"):
+            return value.kind, set(value.elements)
+        case Collection(kind="hash"):
+            return value.kind, dict(value.pairs())
+        case Collection(kind="zset"):
+            return value.kind, {member: float(score) for member, score in value.pairs()}
+        case Stream():
+            groups = {
+                name: (group.last_id, {id: owner for owner, one in group.consumers.items() for id in one.pending})
+                for name, group in value.groups.items()
+            }
+            return list(value.entries()), value.last_id, groups
+        case bytes() if value.startswith((b"HYLL\0\0\0\0", b"HYLL\1\0\0\0")):
+            return hyperloglog_registers(value)
+    return value
+
+
+def hyperloglog_registers(value: bytes) -> int:
+    """The registers of a sparse or dense HyperLogLog as one number, six bits each."""
+    body = value[HYPERLOGLOG_HEADER_BYTES:]
+    if value[4] == 0:
+        return int.from_bytes(body, "little")
+    registers = index = 0
+    codes = iter(body)
+    for code in codes:
+        if index >= HYPERLOGLOG_REGISTERS:
+            break
+        if code & 0x80:  # a run of equal values
+            for _ in range((code & 3) + 1):
+                registers |= ((code >> 2 & 31) + 1) << 6 * index
+                index += 1
+        else:  # a long or a short run of zeros
+            index += ((code & 63) << 8 | next(codes, 0) if code & 0x40 else code) + 1
+    return registers

@@ -1,0 +1,112 @@
+"""Real Redis and Valkey servers, and the commands of tenure as processes.
+
+The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further programs, separated by colons, for the
+long tests; conda-forge has `redis-server` and `valkey-server`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+
+import pytest
+import redis
+from tests.integration.redis.cluster import free_port, wait_until
+from tests.integration.redis.peers import lacking
+
+OTHER_PROGRAMS = [
+    pytest.param(program, marks=pytest.mark.long, id="-".join(program.split("/")[-3::2]))
+    for program in os.environ.get("TENURE_REDIS_SERVERS", "").split(":")
+    if program
+] or [pytest.param("", marks=[pytest.mark.long, pytest.mark.skip(reason="needs TENURE_REDIS_SERVERS")])]
+PROGRAMS = ["redis-server", *OTHER_PROGRAMS]
+
+
+class Client(redis.Redis):
+    """A client that knows its URL and returns replies as they are."""
+
+    def __init__(self, port, db=0):
+        super().__init__("127.0.0.1", int(port), db, protocol=2, socket_timeout=60)
+        self.port, self.url = int(port), f"redis://127.0.0.1:{port}"
+        self.response_callbacks = {"INFO": self.response_callbacks["INFO"]}
+
+    def __call__(self, line, *arguments):
+        return self.execute_command(*line.split(), *arguments)
+
+    def knows(self, command):
+        return self("COMMAND INFO", command) != [None]
+
+
+def client_of(engine):
+    return Client(engine.redis_address.rpartition(":")[2])
+
+
+@contextlib.contextmanager
+def redis_server(program, directory, *options):
+    if shutil.which(program) is None:
+        lacking(f"{program} is not installed")
+    directory.mkdir(exist_ok=True)
+    port, log = free_port(), directory / "log"
+    log.write_text("")
+    settings = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--logfile", str(log)]
+    settings += ["--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes", "--hz", "100"]
+    with subprocess.Popen([program, *settings, *options], cwd=directory) as process:
+        try:
+            wait_until(lambda: "Ready to accept" in log.read_text() or process.poll() is not None)
+            assert process.poll() is None, log.read_text()
+            with Client(port) as client:
+                client.dump_file = directory / "dump.rdb"
+                yield client
+        finally:
+            process.kill()
+
+
+def command_line(*arguments):
+    return [sys.executable, "-m", "tenure", *map(str, arguments)]
+
+
+def tenure(*arguments, code=0):
+    """Run a command and return everything that it printed."""
+    done = subprocess.run(command_line(*arguments), capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == code, done.stdout + done.stderr
+    assert "Traceback" not in done.stderr
+    return done.stdout + done.stderr
+
+
+class Importer(subprocess.Popen):
+    """`tenure import --follow`."""
+
+    def __init__(self, source, target, log, *options):
+        self.log = log
+        with log.open("w") as output:
+            command = command_line("import", "--follow", source.url, target.url, *options)
+            super().__init__(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+    def __exit__(self, *exc_info):
+        self.kill()
+        self.wait()
+
+    def wait_for(self, text):
+        wait_until(lambda: text in self.log.read_text() or self.poll() is not None, 600)
+        assert text in self.log.read_text()
+
+    def switch(self, code=0):
+        self.send_signal(signal.SIGUSR1)
+        assert self.wait(600) == code, self.log.read_text()
+        return self.log.read_text()
+
+
+class Notes(list):
+    """A `Progress` that keeps the notes."""
+
+    note = list.append
+
+    def begin(self, activity, total=None):
+        self.activity = activity
+
+    def advance(self, amount):
+        assert amount >= 0

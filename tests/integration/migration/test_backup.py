@@ -1,0 +1,146 @@
+"""`tenure backup` and `tenure restore`."""
+
+import contextlib
+import itertools
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from tests.integration.redis.cluster import wait_until
+
+import tenure
+from tenure import admin
+from tenure._store.machine import KeyValueMachine
+from tenure.cli.app import app
+from tenure.coordinator import ShardedCoordinator
+from tenure.coordinator.store import free_addresses
+from tenure.engine import NativeEngine
+from tenure.testing import Cluster
+
+TOKEN = "a-token-for-operators"
+
+
+def run(*arguments, code=0, token=TOKEN):
+    result = CliRunner().invoke(app, [*map(str, arguments)], env={"TENURE_ADMIN_TOKEN": token}, catch_exceptions=False)
+    assert result.exit_code == code, result.output
+    return result.output
+
+
+def back_up(store, file, *options, **how):
+    with admin.serve(store, token=TOKEN) as server:
+        return run("backup", file, "--admin", f"127.0.0.1:{server.port}", *options, **how)
+
+
+def test_a_backup_under_writes_becomes_a_cluster_of_other_members(cluster, tmp_path):
+    store, stop, file = cluster.leader, threading.Event(), tmp_path / "backup"
+    store.set("session", b"1", ex=7200)
+
+    def write():
+        for n in itertools.takewhile(lambda _: not stop.wait(0.001), itertools.count()):
+            store.set_many({"a": b"%d" % n, "z": b"%d" % n})
+
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        stack.callback(stop.set)
+        writer = pool.submit(write)
+        acknowledged = wait_until(lambda: int(store.get("a") or 0))
+        assert json.loads(back_up(cluster.followers[0], file, "--json"))["bytes"] == file.stat().st_size
+    writer.result()
+    assert file.stat().st_mode & 0o077 == 0
+    members = free_addresses([4, 5, 6])
+    for id in members:
+        run("restore", file, tmp_path / str(id), "--cluster", "new", "--id", id, "--members", "4,5,6")
+    with contextlib.ExitStack() as stack:
+        common = {"cluster": "new", "members": members, "config": store.engine.config}
+        stores = [stack.enter_context(tenure.open(tmp_path / str(id), member_id=id, **common)) for id in members]
+        stores[0]["later"] = b"yes"
+        for one in stores:
+            assert int(one["a"]) == int(one["z"]) >= acknowledged
+            assert one["later"] == b"yes"
+            assert 7000 < one.ttl("session") <= 7201
+
+
+@pytest.mark.long
+def test_every_group_is_restored_and_the_cluster_restarts_and_grows(tmp_path):
+    items = {b"key %d" % n: b"value" for n in range(30)}
+    with Cluster(1, groups=4) as original:
+        for key, value in items.items():
+            ShardedCoordinator.over(original.engines[1]).kv[key] = value
+        back_up(original.leader, tmp_path / "backup")
+        common = {"cluster_id": original.engines[1].cluster, "config": original.engines[1].config}
+    run("restore", tmp_path / "backup", tmp_path / "1")
+    members = free_addresses([1, 2])
+    common |= {"groups": 4, "members": members, "bootstrap": [1]}
+
+    def start(id):
+        return NativeEngine(KeyValueMachine(), directory=tmp_path / str(id), member_id=id, **common)
+
+    with start(1) as first:
+        ShardedCoordinator.over(first).kv[b"later"] = items[b"later"] = b"yes"
+    with start(1) as first, start(2) as second:
+        first.wait_for_leader()
+        first.add_voter(2, members[2], timeout=30)
+        assert dict(ShardedCoordinator.over(second).kv.items()) == items
+
+
+@pytest.mark.long
+def test_a_restored_member_never_mixes_with_the_original_cluster(tmp_path):
+    with Cluster(3) as original:
+        original.leader["key"] = b"old"
+        back_up(original.leader, tmp_path / "backup")
+        original.leader["key"] = b"new"
+        engine = original.engines[3]
+        members = {one.id: one.address for one in engine.configuration().members}
+        original.stop(3)
+        run("restore", tmp_path / "backup", tmp_path / "3", "--id", 3, "--members", "1,2,3")
+        with tenure.open(tmp_path / "3", cluster=engine.cluster, member_id=3, members=members) as restored:
+            wait_until(lambda: any(notice.code == "other_group" for notice in restored.engine.status().notices))
+            assert restored.engine.leader is None
+            assert original.leader["key"] == b"new"
+
+
+@pytest.mark.long
+def test_a_member_without_a_majority_makes_no_stale_backup(tmp_path):
+    with Cluster(2) as pair:
+        follower = pair.followers[0]
+        pair.stop(pair.wait_for_leader(), graceful=False)
+        assert "no backup was made" in back_up(follower, tmp_path / "backup", "--timeout", 0.3, code=1)
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_failed_backup_leaves_the_previous_one(tmp_path):
+    file = tmp_path / "backup"
+    with Cluster(1) as single, admin.serve(single.leader, token=TOKEN) as server:
+        command = ("backup", file, "--admin", f"127.0.0.1:{server.port}")
+        single.leader["key"] = b"value"
+        run(*command)
+        previous = file.read_bytes()
+        assert "--replace" in run(*command, code=1)
+        assert "token" in run(*command, "--replace", token=None, code=1)
+        # The member's own files are checked: this one would be its newest snapshot.
+        Path(single.leader.engine.directory, f"snap-{0:08x}-{10**9:016x}-{1:016x}").write_bytes(b"damaged")
+        assert "see the member's log" in run(*command, "--replace", code=1)
+    assert (list(tmp_path.iterdir()), file.read_bytes()) == ([file], previous)
+
+
+def test_without_a_token_only_an_endpoint_on_loopback_makes_backups(cluster, tmp_path):
+    with admin.serve(cluster.leader) as server:
+        command = ("backup", tmp_path / "backup", "--replace", "--admin", f"127.0.0.1:{server.port}")
+        run(*command, token=None)
+        server._server.server_name = "0.0.0.0"  # as with `insecure`, but without opening a port to the network
+        assert "admin_token_file" in run(*command, token=None, code=1)
+
+
+def test_restore_refuses_damage_and_directories_in_use(cluster, tmp_path):
+    file, directory = tmp_path / "backup", tmp_path / "data"
+    back_up(cluster.leader, file)
+    assert "not empty" in run("restore", file, tmp_path, code=1)
+    assert "belong together" in run("restore", file, directory, "--id", 2, code=2)
+    assert "must include" in run("restore", file, directory, "--id", 2, "--members", "1,3", code=2)
+    whole = file.read_bytes()
+    for damaged in (b"", whole[:-30], whole[:120] + bytes(20) + whole[140:]):
+        file.write_bytes(damaged)
+        assert "not an intact backup" in run("restore", file, directory, code=1)
+    assert not directory.exists()

@@ -1,0 +1,266 @@
+"""`tenure import` and `tenure export` without following, against real servers."""
+
+import gzip
+import io
+import random
+
+import pytest
+import redis
+from tests.integration.redis.cluster import free_port, wait_until
+
+from tenure import Config
+from tenure.migration import copying, server
+from tenure.migration.dump_file import DumpFile
+from tenure.migration.report import MigrationError, Report
+from tenure.migration.values import now_ms
+from tenure.testing import Cluster
+
+from .data import LIBRARY, ask_all, assert_equal, fill
+from .servers import OTHER_PROGRAMS, PROGRAMS, Notes, client_of, tenure
+
+
+def copy(source, target, progress=None, **options):
+    progress = Notes() if progress is None else progress
+    return copying.copy_to_server(str(source), target.url, progress, **{"replace": False, "check": True} | options)
+
+
+def saved(source):
+    source("SAVE")
+    return source.dump_file
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("way", ["server", "file", "gzip"])
+def test_every_type_and_encoding_is_imported(start, member, program, way, tmp_path):
+    source = start(program, "--maxmemory-policy", "allkeys-lru" if way == "file" else "allkeys-lfu")
+    fill(source)
+    (tmp_path / "dump.rdb.gz").write_bytes(gzip.compress(saved(source).read_bytes()))
+    report = copy({"server": source.url, "file": source.dump_file, "gzip": tmp_path / "dump.rdb.gz"}[way], member)
+    assert report == Report(assert_equal(source, member))
+    assert not source.knows("FCALL") or member("FCALL one 0") == 1
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_an_export_reaches_a_server_and_a_file_that_the_server_loads(start, member, program, tmp_path):
+    target = start(program)
+    fill(member)
+    if not target.knows("FCALL"):
+        assert "too old" in tenure("export", member.url, target.url, code=2)
+        return
+    assert copy(member.url, target) == Report(assert_equal(member, target))
+    output = tenure("export", member.url, tmp_path / "dump.rdb.gz")
+    (tmp_path / "dump.rdb").write_bytes(gzip.decompress((tmp_path / "dump.rdb.gz").read_bytes()))
+    loaded = start(program, "--dir", str(tmp_path))
+    assert output == f"{assert_equal(member, loaded)} keys copied, 0 not copied, 0 different\n"
+    assert target("FCALL one 0") == loaded("FCALL one 0") == 1
+    with pytest.raises(MigrationError, match=r"exists.*--replace"):
+        copying.copy_to_file(member.url, tmp_path / "dump.rdb", Notes(), replace=False, check=True)
+
+
+def test_a_second_run_continues_and_keeps_what_differs(start, member):
+    source = start()
+    source("MSET same 1 missing 2 changed 3")
+    member("MSET same 1 changed mine")
+    for one in (source, member):
+        one("FUNCTION LOAD", LIBRARY)
+    output = tenure("import", source.url, member.url, code=1)
+    assert output.startswith("not copied: b'changed': BUSYKEY")
+    assert output.endswith("2 keys copied, 1 not copied, 0 different\n")
+    assert member("MGET missing changed") == [b"2", b"mine"]
+    assert copy(source.url, member, replace=True) == Report(3)
+    assert member("GET changed") == b"3"
+
+
+@pytest.mark.parametrize("to_file", [False, True])
+def test_the_comparison_finds_what_changed_during_the_copy(start, member, to_file, tmp_path):
+    source = start()
+    fill(source, 10)
+    changes = ["SET new 1", "PERSIST session:0", "LSET list:0 0 z", "SADD set:0 z", "HSET hash:0 count 2"]
+    changes += [
+        "ZINCRBY zset:0 1 a",
+        "XACK jobs workers 1-8",
+        "PFADD hll:0 z",
+        "INCR string:0",
+        "XTRIM stream:0 MAXLEN 0",
+    ]
+
+    class Meddling(Notes):
+        def begin(self, activity, total=None):
+            if activity == "comparing":
+                ask_all(source, [line.split() for line in changes])
+
+    if to_file:
+        report = copying.copy_to_file(source.url, tmp_path / "out.rdb", Meddling(), replace=False, check=True)
+    else:
+        report = copy(source.url, member, Meddling())
+    assert sorted(report.different) == sorted(repr(line.split()[1].encode()) for line in changes)
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_collections_are_written_in_parts(start, member, program, monkeypatch):
+    monkeypatch.setattr(copying, "PART_BYTES", 0)
+    source, target = start(program), start(program)
+    fill(source, 10)
+    source("RPUSH long", *range(2500))
+    source("EXPIRE long 7200")
+    assert copy(source.url, member) == Report(assert_equal(source, member))
+    if target.knows("FCALL"):
+        assert copy(member.url, target) == Report(assert_equal(source, target))
+    member("RPOP long")
+    assert list(copy(source.url, member).refused) == ["b'long'"]
+
+
+@pytest.mark.long
+def test_a_collection_may_exceed_the_largest_value_but_a_string_may_not(start, member):
+    source, target = start(), start()
+    for n in range(70):
+        source("RPUSH list", bytes([n]) * 2**20)
+    source("SETRANGE string", 40 << 20, "x")
+    report = copy(source.url, member)
+    assert (report.copied, list(report.refused), report.different) == (1, ["b'string'"], [])
+    assert "exceeds the target's limit" in report.refused["b'string'"]
+    assert copy(member.url, target) == Report(1)
+    assert target("LINDEX list 69") == bytes([69]) * 2**20
+
+
+def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
+    source = start("redis-server", "--databases", "20")
+    source("MSET near 1 far 2")
+    source("MOVE far 17")
+    assert copy(source.url, member) == Report(1, {"b'far' in database 17": f"{member.url} has no database 17"})
+    assert member("KEYS *") == [b"near"]
+
+
+def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, monkeypatch):
+    source = start()
+    source("SET session 1 EX 1000")
+    for module in (copying, server):
+        monkeypatch.setattr(module, "now_ms", lambda: now_ms() + 86_400_000)
+    assert copy(source.url, member) == Report(1)
+    assert 900 < member("TTL session") < 1100
+
+
+def test_a_full_target_ends_the_copy(start):
+    source = start()
+    source.mset({n: bytes(100_000) for n in range(40)})
+    with (
+        Cluster(1, redis=True, config=Config(max_memory_bytes=1 << 20)) as small,
+        client_of(small.leader.engine) as target,
+        pytest.raises(MigrationError, match=r"refuses writes after \d+ keys: OOM"),
+    ):
+        copy(source.url, target)
+
+
+def test_a_damaged_file_is_refused_with_place_and_reason_before_anything_is_written(start, member, tmp_path):
+    source = start()
+    source("SET name some-value")
+    whole = saved(source).read_bytes()
+    at = whole.index(b"\x00\x04name")
+    for data, message in (
+        (b"", "byte 0: it is not an RDB file"),
+        (whole[: at + 9], f"byte {at}, key b'name': the data ends too early"),
+        (whole[:at] + b"\x63" + whole[at + 1 :], f"byte {at}: type 99 of RDB version"),
+        (whole.replace(b"some-value", b"same-value"), "checksum does not match"),
+        (whole + b"*1\r\n$4\r\nPING\r\n", "append-only file"),
+        (gzip.compress(whole)[:-12], "ended before"),
+    ):
+        (tmp_path / "bad.rdb").write_bytes(data)
+        with pytest.raises(MigrationError, match=message):
+            copy(tmp_path / "bad.rdb", member)
+    assert member("DBSIZE") == 0
+    (tmp_path / "unchecked.rdb").write_bytes(whole[:-8] + bytes(8))
+    assert copy(tmp_path / "unchecked.rdb", member) == Report(1)
+
+
+@pytest.mark.long
+def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
+    source, dice, refused = start(), random.Random(1), 0
+    fill(source, 10)
+    source.delete("dense", *source("KEYS large*"))
+    whole = saved(source).read_bytes()[:-8]
+    for _ in range(1000):
+        data = bytearray(whole)
+        data[dice.randrange(len(data))] = dice.randrange(256)
+        try:
+            DumpFile(io.BytesIO(data + bytes(8)), "dump").verify(Notes())
+        except MigrationError:
+            refused += 1
+    assert refused > 100
+
+
+def test_passwords_are_used_and_never_shown(start, member):
+    source = start()
+    source("SET a 1")
+    source("CONFIG SET requirepass sesame")
+    for wrong in (source.url, source.url.replace("//", "//:secret@"), f"{source.url}?password=secret", "none.rdb"):
+        with pytest.raises(MigrationError) as failure:
+            copy(wrong, member)
+        assert "secret" not in str(failure.value)
+    assert copy(source.url.replace("//", "//:sesame@"), member) == Report(1)
+
+
+@pytest.mark.long
+def test_an_export_spreads_over_a_redis_cluster(start, member):
+    buses = [str(free_port()) for _ in range(2)]
+    one, other = nodes = [start("redis-server", "--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses]
+    one("CLUSTER ADDSLOTSRANGE 0 8000")
+    other("CLUSTER ADDSLOTSRANGE 8001 16383")
+    one("CLUSTER MEET 127.0.0.1", other.port, buses[1])
+    wait_until(lambda: all(b"cluster_state:ok" in node("CLUSTER INFO") for node in nodes))
+    fill(member)
+    for key in ("a", "b", "{a}tagged"):
+        member("RPUSH", key, *range(20_000))
+    report = copy(member.url, one)
+    assert (list(report.refused), report.different) == (["b'elsewhere' in database 3"], [])
+    assert one("DBSIZE") + other("DBSIZE") == member("DBSIZE") == report.copied
+    assert one("FCALL one 0") == other("FCALL one 0") == 1
+
+
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+@pytest.mark.parametrize("way", ["server", "file"])
+def test_what_only_newer_servers_have_is_refused_by_name(start, member, program, way):
+    source = start(program)
+    if not source.knows("HEXPIRE"):
+        pytest.skip("this server has nothing that tenure lacks")
+    for key, value in (("small", "v"), ("large", "v" * 100), ("persisted", "v")):
+        source("HSET", key, "lasting", value, "expiring", value)
+        source(f"HEXPIRE {key} 7200 FIELDS 1 expiring")
+    source("HPERSIST persisted FIELDS 1 expiring")
+    lacking = {}
+    for line, reason in (
+        ("VADD v VALUES 2 1 1 e", "module type vectorset"),
+        ("ARINSERT a 1 2.5 x longer-text", "array"),
+    ):
+        if source.knows(line.split()[0]):
+            source(line)
+            lacking[repr(line.split()[1].encode())] = reason
+    if source.knows("XNACK"):
+        id = source("XADD jobs IDMP producer first * f v")
+        source("XGROUP CREATE jobs workers 0")
+        source("XREADGROUP GROUP workers w STREAMS jobs >")
+        assert member("RESTORE scratch 0", source("DUMP jobs")) == b"OK"
+        source("XNACK jobs workers FAIL IDS 1", id)
+        with pytest.raises(redis.ResponseError, match="Bad data"):
+            member("RESTORE scratch 0", source("DUMP jobs"), "REPLACE")
+        member("DEL scratch")
+    origin = source.url if way == "server" else saved(source)
+    refused = copy(origin, member).refused
+    expected = lacking | dict.fromkeys(["b'small'", "b'large'"], "--drop-field-ttls")
+    assert refused.keys() == expected.keys()
+    assert all(reason in refused[key] for key, reason in expected.items())
+    assert copy(origin, member, drop_field_ttls=True).refused.keys() == lacking.keys()
+    source("DEL v a")
+    assert_equal(source, member)
+
+
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+def test_restore_takes_the_payloads_of_newer_servers(start, member, program):
+    source = start(program)
+    if not source.knows("FCALL"):
+        pytest.skip("this server is older")
+    fill(source, 10)
+    for key in source("KEYS *"):
+        assert member("RESTORE", key, max(source("PEXPIRETIME", key), 0), source("DUMP", key), "ABSTTL") == b"OK"
+    member("FUNCTION RESTORE", source("FUNCTION DUMP"))
+    assert member("FCALL one 0") == 1
+    assert copy(source.url, member) == Report(assert_equal(source, member))

@@ -1,0 +1,198 @@
+"""`tenure import --follow`. TENURE_MIGRATION_KEYS sets the number of keys that move in and out again."""
+
+import contextlib
+import os
+import signal
+
+import pytest
+from tests.integration.redis.cluster import wait_until
+
+from tenure.migration import following
+from tenure.migration.connection import Connection, Interrupted, pack
+from tenure.migration.replay import Checkpoint, Replay
+from tenure.migration.replica import CommandParser
+from tenure.migration.report import MigrationError
+from tenure.migration.server import CHECKPOINT, Server
+
+from .data import assert_equal, fill, writing
+from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, tenure
+
+KEYS = int(os.environ.get("TENURE_MIGRATION_KEYS", "500"))
+
+
+def more_rounds(server, count=10):
+    wanted = int(server("GET rounds") or 0) + count
+    wait_until(lambda: int(server("GET rounds") or 0) >= wanted)
+
+
+def follow(source, target, before_switch=lambda: None, notes=None, **options):
+    """Follow in this process. `before_switch` runs once the target has caught up; meanwhile nothing is applied."""
+    steps = [before_switch]
+
+    def switch_requested():
+        while steps:
+            steps.pop()()
+        return True
+
+    options = {"replace": False, "check": True, "drop_field_ttls": False} | options
+    return following.follow(source.url, target.url, Notes() if notes is None else notes, switch_requested, **options)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_a_server_moves_in_while_it_is_written_to_and_out_again(start, member, program, tmp_path):
+    source = start(program)
+    fill(source, KEYS)
+    if not source.knows("FCALL"):
+        assert "older than Redis 7.0" in tenure("import", "--follow", source.url, member.url, code=2)
+        return
+    with contextlib.ExitStack() as stack:
+        with writing(source, KEYS):
+            importer = stack.enter_context(Importer(source, member, tmp_path / "log"))
+            importer.wait_for("caught up")
+            more_rounds(member)
+        output = importer.switch()
+    summary = f"{assert_equal(source, member)} keys copied, 0 not copied, 0 different\n"
+    assert output.endswith(summary)
+    assert "copied again" not in output  # no repair has hidden a fault of the replay
+    target = start(program)
+    assert tenure("export", member.url, target.url) == summary
+    assert_equal(source, target)
+
+
+def test_a_ttl_that_is_renewed_while_the_target_lags_loses_no_key(start, member):
+    source, notes = start("redis-server", "--repl-diskless-sync", "no"), Notes()
+
+    def write_and_lag():
+        pipe = source.pipeline().set("renewed", 1, px=50).expire("renewed", 7200).set("gone", 1, px=50)
+        pipe.rpush("kept", 1).pexpire("kept", 50).rpush("kept", 2).persist("kept").execute()
+        wait_until(lambda: not source("EXISTS gone"))
+
+    report = follow(source, member, write_and_lag, notes)
+    assert (report.copied, report.different, assert_equal(source, member)) == (2, [], 2)
+    assert not any("copied again" in note for note in notes)
+
+
+@pytest.mark.long
+def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, member, tmp_path):
+    source = start("redis-server", "--repl-backlog-size", "64mb")
+    fill(source)
+    with contextlib.ExitStack() as stack:
+        with writing(source):
+            with Importer(source, member, tmp_path / "first") as importer:
+                importer.wait_for("caught up")
+                assert source("CLIENT KILL TYPE replica") == 1
+                importer.wait_for("continuing at")
+                member("CLIENT KILL TYPE normal")
+                cluster.leader.engine.transfer_leadership()
+                more_rounds(member)
+            more_rounds(source)
+            importer = stack.enter_context(Importer(source, member, tmp_path / "second"))
+            importer.wait_for("continuing at")
+            importer.send_signal(signal.SIGUSR1)
+            importer.wait_for("clients still write")
+        assert importer.wait(60) == 0
+    assert "\n0 keys copied again, 0 deleted" in importer.log.read_text()
+    assert source.info("stats")["sync_full"] == 1
+    assert_equal(source, member)
+
+
+def test_keys_of_the_target_are_deleted_only_on_request(start, member):
+    source = start()
+    source("SET theirs 1")
+    member("SET ours 1")
+    with pytest.raises(MigrationError, match="needs an empty target"):
+        follow(source, member, replace=True)
+    for stored in (following.COPYING, Checkpoint("0" * 40, 5, 0).encode()):
+        member("SET", CHECKPOINT, stored)
+        with pytest.raises(MigrationError, match="add --replace"):
+            follow(source, member)
+    assert member("GET ours") == b"1"
+    follow(source, member, replace=True)
+    assert member("KEYS *") == [b"theirs"]
+
+
+@pytest.mark.long
+def test_writes_to_the_target_are_reported_and_kept(start, member):
+    source = start()
+    source("SET shared theirs")
+    assert follow(source, member, lambda: member("MSET shared ours extra 1")).different == ["b'shared'", "b'extra'"]
+    assert member("MGET shared extra") == [b"ours", b"1"]
+
+
+@pytest.mark.long
+def test_a_switch_without_the_source_starts_the_ttls_and_says_so(start, member, monkeypatch):
+    monkeypatch.setattr(following, "RETRY_S", 0)
+    monkeypatch.setattr("tenure.migration.connection.RETRY_S", 1)
+    source = start()
+    source("SET session 1 EX 7200")
+    report = follow(source, member, lambda: os.kill(source.info("server")["process_id"], signal.SIGKILL))
+    assert list(report.refused) == ["the source's last writes"]
+    assert 0 < member("TTL session") <= 7200
+
+
+def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member):
+    source, notes = start("redis-server", "--rename-command", "RENAME", "RELABEL"), Notes()
+    source("SET old 1 EX 7200")
+    follow(source, member, lambda: source("RELABEL old new"), notes, check=False)
+    assert any("refuses a RELABEL command" in note for note in notes)
+    assert notes[-1] == "1 keys copied again, 1 deleted"
+    assert_equal(source, member)
+
+
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+def test_newer_commands_and_field_ttls(start, member, program):
+    source = start(program)
+    if not source.knows("MSETEX"):
+        pytest.skip("this server is older")
+    source("HSETEX early EX 7200 FIELDS 1 f v")
+    lines = ["MSETEX 2 a 1 b 2 EX 7200", "SET a 3 IFEQ 1", "HSET late f v", "HEXPIRE late 7200 FIELDS 1 f"]
+    report = follow(source, member, lambda: list(map(source, lines)))
+    assert (sorted(report.refused), report.different) == (["b'early'", "b'late'"], [])
+    source("DEL early late")
+    assert_equal(source, member)
+
+
+@pytest.fixture
+def replay(member):
+    checkpoint = Checkpoint("history", 0, 0)
+    member("SET", CHECKPOINT, checkpoint.encode())
+    with contextlib.closing(Server(member.url)) as target:
+        yield Replay(target, checkpoint, Notes(), exact=True)
+
+
+def stream(*lines):
+    return b"".join(pack(line.encode().split()) for line in lines)
+
+
+@pytest.mark.parametrize("arrives", [True, False])
+def test_a_batch_without_a_reply_counts_once(replay, member, monkeypatch, arrives):
+    run = Connection.run
+
+    def lose_the_first_transaction(connection, commands):
+        if (b"EXEC",) not in commands:
+            return run(connection, commands)
+        monkeypatch.undo()
+        if arrives:
+            run(connection, commands)
+        connection.close()
+        raise Interrupted("lost")
+
+    monkeypatch.setattr(Connection, "run", lose_the_first_transaction)
+    replay.apply(CommandParser(0).feed(stream("INCR count")))
+    assert member("GET count") == b"1"
+
+
+def test_a_transaction_is_applied_whole_however_its_bytes_arrive(replay, member):
+    parser, data = CommandParser(0), stream("SELECT 3", "MULTI", "FLUSHALL", "INCR a", "SWAPDB 0 3", "INCR b", "EXEC")
+    for byte in data:
+        assert member("GET a") is None
+        replay.apply(parser.feed(bytes([byte])))
+    assert member("MGET a b", CHECKPOINT) == [b"1", None, b"history %d 3" % len(data)]
+
+
+def test_a_second_import_is_noticed(replay, member):
+    member("SET", CHECKPOINT, "history 999 0")
+    with pytest.raises(MigrationError, match="another import"):
+        replay.apply(CommandParser(0).feed(stream("INCR count")))
+    assert member("GET count") is None
