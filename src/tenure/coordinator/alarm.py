@@ -1,4 +1,4 @@
-"""`Alarm`: watchers in a member's own process.
+"""`Alarm`: watchers in a process that sees a member's memory.
 
 A watcher reads the journal of what the member has applied. One thread per store wakes the blocked watchers, and runs
 only while there are any.
@@ -8,31 +8,39 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from typing import TYPE_CHECKING
 
-from tenure._store.watching import Forgotten, Watcher, await_change
+from tenure._store.watching import Forgotten, Watcher, await_change, journal_version
 from tenure.coordinator.watching import Change
-from tenure.engine.protocol import State
-from tenure.errors import Closed, Compacted
+from tenure.engine.greenlets import call_blocking
+from tenure.errors import Compacted, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
 
-    from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.dispatcher import Dispatcher
+    from tenure._store.reading import View
+    from tenure.coordinator.watching import Place
 
-__all__ = ["Alarm"]
+__all__ = ["Alarm", "watcher_of"]
 
 LOOK_S = 0.2  # between two checks whether the member has ended
+TAKEOVER_S = 0.01  # between two checks for the next holder
 PAGE = 1000
+
+
+def watcher_of(view: View, first: bytes, end: bytes | None, after: Place) -> Watcher:
+    """Return a watcher of a range of keys."""
+    place = (after,) if isinstance(after, int) else after
+    return Watcher(view, *place, first=first, end=end)
 
 
 class Alarm:
     """Wakes callers that wait for a store to change. Any thread."""
 
-    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        self._coordinator = coordinator
-        self._machine = machine
+    def __init__(self, current: Callable[[], View | None]) -> None:
+        """`current` returns the store's view, or None during a takeover. It raises if watching must end."""
+        self._current = current
         self._lock = threading.Lock()
         self._waiting: set[Callable[[], object]] = set()
         self._thread: threading.Thread | None = None
@@ -73,11 +81,13 @@ class Alarm:
             self._remove(ring)
 
     def _take(self, watcher: Watcher) -> list[Change]:
-        self._coordinator.check()
-        if self._coordinator.engine.state in {State.CLOSED, State.FAILED}:
-            raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
+        view = self._current()
         try:
-            return [Change(key, value, version, number) for version, number, key, value in watcher.take(PAGE)]
+            found = watcher.take(PAGE)
+            # A former holder's journal is read to its end first, since the next one's may begin later.
+            if not found and view is not None and watcher.move_to(view):
+                found = watcher.take(PAGE)
+            return [Change(key, value, version, number) for version, number, key, value in found]
         except Forgotten:
             raise Compacted(
                 "the changes since then are no longer kept: take a snapshot, and watch from its version"
@@ -94,17 +104,28 @@ class Alarm:
         with self._lock:
             self._waiting.discard(ring)
 
+    def _wait(self, seen: tuple[View, int] | None) -> tuple[View, int] | None:
+        """Wait a while for something other than `seen`. Returns the view and its version; None without a view."""
+        try:
+            view = self._current()
+        except TenureError:  # each watcher raises it for itself
+            view = None
+        if view is None:
+            time.sleep(TAKEOVER_S)
+            return None
+        if seen is not None and seen[0] is view:
+            call_blocking(await_change, view, seen[1], LOOK_S)
+        return view, journal_version(view)
+
     def _run(self) -> None:
-        version = 0
+        seen: tuple[View, int] | None = None
         while True:
-            changed = await_change(self._machine, version, LOOK_S)
-            version = self._machine.version
-            ended = self._coordinator.engine.state in {State.CLOSED, State.FAILED}
+            before, seen = seen, self._wait(seen)
             with self._lock:
                 if not self._waiting:
                     self._thread = None
                     return
-                waiting = list(self._waiting) if changed or ended else []
+                waiting = list(self._waiting) if seen is None or seen != before else []
             for ring in waiting:
                 try:
                     ring()

@@ -6,21 +6,23 @@ machine's clock, the leader settles it first, so that no other member can show t
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from tenure._store.reading import UNDECIDED
-from tenure._store.watching import Watcher
 from tenure.coordinator import commands
-from tenure.coordinator.alarm import Alarm
+from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.backend import Backend
 from tenure.coordinator.commands import deadline_of, left_of
 from tenure.coordinator.dispatcher import awaited
-from tenure.errors import OutcomeUnknown, Timeout
+from tenure.engine.protocol import State
+from tenure.errors import Closed, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
     from tenure._store.machine import KeyValueMachine
+    from tenure._store.reading import View
     from tenure.coordinator.backend import HeldState
     from tenure.coordinator.dispatcher import Dispatcher
     from tenure.coordinator.watching import Change, Place
@@ -31,13 +33,20 @@ __all__ = ["MemberBackend"]
 NEVER_SETTLED = "the leader did not decide in time whether a key has expired"
 
 
+def watched_view(coordinator: Dispatcher, machine: KeyValueMachine) -> View:
+    coordinator.check()
+    if coordinator.engine.state in {State.CLOSED, State.FAILED}:
+        raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
+    return machine.view
+
+
 class MemberBackend(Backend):
     """A coordinator, and the machine that its engine applies commands to."""
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         self._coordinator = coordinator
         self._machine = machine
-        self._alarm = Alarm(coordinator, machine)
+        self._alarm = Alarm(partial(watched_view, coordinator, machine))
         self.lease_source = (coordinator.fence, machine)
 
     def check(self) -> None:
@@ -64,10 +73,6 @@ class MemberBackend(Backend):
             return None
         state = self._machine.hold()
         return state if not fenced or state.is_settled(database) else None
-
-    def _watcher(self, first: bytes, end: bytes | None, after: Place) -> Watcher:
-        place = (after,) if isinstance(after, int) else after
-        return Watcher(self._machine, *place, first=first, end=end)
 
     # ---------------------------------------------------------------------------------------------------------- threads
 
@@ -113,7 +118,7 @@ class MemberBackend(Backend):
 
     def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
         """See `Backend`."""
-        return self._alarm.changes(self._watcher(first, end, after))
+        return self._alarm.changes(watcher_of(self._machine.view, first, end, after))
 
     def _fence(self, timeout_s: float | None) -> float | None:
         """Begin a read. Returns its deadline."""
@@ -177,7 +182,7 @@ class MemberBackend(Backend):
     async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
-        async for change in self._alarm.changes_for_asyncio(self._watcher(first, end, place)):
+        async for change in self._alarm.changes_for_asyncio(watcher_of(self._machine.view, first, end, place)):
             yield change
 
     async def _fence_for_asyncio(self, timeout_s: float | None) -> float | None:

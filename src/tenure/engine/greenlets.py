@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from tenure._host.python.group_core import GroupCore
     from tenure.engine.outcome import Outcome
 
-__all__ = ["PatchedCore", "check_threads", "gevent_monkey", "new_thread", "suited"]
+__all__ = ["PatchedCore", "call_blocking", "check_threads", "gevent_monkey", "new_thread", "suited"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -52,6 +52,16 @@ def gevent_monkey() -> Any:
     """Return `gevent.monkey` if it has patched this process, else None."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey if monkey is not None and monkey.is_anything_patched() else None
+
+
+def call_blocking(function: Callable[..., object], *arguments: object) -> None:
+    """Call a function that sleeps in compiled code. Under gevent, other greenlets run meanwhile."""
+    if gevent_monkey() is None:
+        function(*arguments)
+    else:
+        from gevent import get_hub
+
+        get_hub().threadpool.apply(function, arguments)
 
 
 def new_thread(name: str, body: Callable[[], None]) -> Thread:

@@ -166,3 +166,17 @@ def test_who_waits_is_woken_by_a_change(group):
     for one in waiting:
         one.join(30)
         assert not one.is_alive()
+
+
+def test_a_watcher_moves_to_a_member_that_replays_more_than_its_journal_keeps(group):
+    def replay(member):
+        for _ in range(12):
+            member.write(b"SET", b"large", bytes(500_000))
+
+    replay(group)
+    watcher, successor = Watcher(group.machine, group.machine.version), Group()
+    assert watcher.move_to(successor.machine.view)
+    assert seen(watcher) == []
+    replay(successor)
+    successor.write(b"SET", b"k", b"v")
+    assert seen(watcher) == [(b"k", b"v")]

@@ -11,6 +11,8 @@ import threading
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
+from tenure._core.clock import now_ns
+from tenure._store.attached import Incompatible, Reader
 from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel
 from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
 from tenure.coordinator.sharing.messages import PROTOCOL, receive, send, send_descriptors
@@ -19,9 +21,13 @@ from tenure.errors import Closed, Refused, TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._store.lease_reads import ReaderCell
     from tenure.coordinator.sharing.channels import Reply
+    from tenure.coordinator.sharing.descriptors import Descriptor
 
 __all__ = ["Attachment"]
+
+logger = logging.getLogger("tenure.sharing")
 
 MOST_IDLE = 32  # channels that are kept for later calls
 
@@ -31,11 +37,13 @@ class Attachment:
 
     Attributes:
         welcome: what the holder said about itself and the member.
+        mapped: whether this process can read the member's memory.
         ended: whether it is of no more use.
     """
 
     def __init__(self, connection: socket.socket) -> None:
         """Attach over a new connection. Raises `ConnectionError` if the holder ends meanwhile."""
+        asked_ns = now_ns()
         send(connection, ("attach", (), {"protocol": PROTOCOL}))
         welcome, descriptors = receive(connection)
         if isinstance(welcome, TenureError):
@@ -47,6 +55,9 @@ class Attachment:
             )
         self.welcome: dict[str, Any] = welcome
         self.ended = False
+        self._reader = map_store(welcome, descriptors[1:], asked_ns)
+        self.mapped = self._reader is not None
+        self._cells: WeakSet[ReaderCell] = WeakSet()
         self._connection = connection
         self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._door.setblocking(False)
@@ -54,6 +65,14 @@ class Attachment:
         self._sockets: WeakSet[socket.socket] = WeakSet()
         self._idle: list[Channel] = []
         self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
+
+    def lend_reader(self, cell: ReaderCell) -> Reader | None:
+        """Put the reader into `cell`. The end takes it out again, so that an idle process frees the holder's memory."""
+        with self._lock:
+            if self._reader is not None:
+                self._cells.add(cell)
+                cell.reader = self._reader
+            return self._reader
 
     def follow(self) -> None:
         """Log the keeper's records until the connection ends."""
@@ -66,6 +85,9 @@ class Attachment:
         """Wake all callers. The holder's forked children may keep its ends of the channels open."""
         with self._lock:
             self.ended = True
+            self._reader = None
+            for cell in self._cells:
+                cell.reader = None
             self._door.close()
             for one in list(self._sockets):
                 hang_up(one)
@@ -110,6 +132,21 @@ class Attachment:
                 raise
             self._sockets.add(ours)
         return ours
+
+
+def map_store(welcome: dict[str, Any], memory: list[Descriptor], asked_ns: int) -> Reader | None:
+    """Return a reader of the member's memory, or log why there is none (rule A10). Closes the descriptors."""
+    try:
+        if memory:
+            return Reader(memory[0].fileno(), memory[1].fileno(), asked_ns)
+        reason = welcome["not_exported"]
+    except (Incompatible, OSError) as error:
+        reason = str(error)
+    finally:
+        for one in memory:
+            one.close()
+    logger.warning("reads go through a socket, not through the memory of process %d: %s", welcome["pid"], reason)
+    return None
 
 
 def not_sent(error: OSError) -> Reply:

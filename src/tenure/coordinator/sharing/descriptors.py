@@ -14,9 +14,17 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 from weakref import WeakSet
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
-__all__ = ["Descriptor", "close_inherited", "fill_standard_streams", "hang_up", "private", "private_pair"]
+__all__ = [
+    "Descriptor",
+    "close_inherited",
+    "fill_standard_streams",
+    "hang_up",
+    "private",
+    "private_descriptors",
+    "private_pair",
+]
 
 
 class Closable(Protocol):
@@ -52,6 +60,14 @@ def private(make: Callable[[], C]) -> C:
     with opening:
         made = make()
         opened.add(made)
+        return made
+
+
+def private_descriptors(make: Callable[[], Iterable[int]]) -> list[Descriptor]:
+    """Own the descriptors that `make` opens."""
+    with opening:
+        made = [Descriptor(number) for number in make()]
+        opened.update(made)
         return made
 
 

@@ -13,22 +13,25 @@ import select
 import socket
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
+from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
 from tenure.coordinator.arguments import MemberArguments
 from tenure.coordinator.member_store import open_member
-from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
+from tenure.coordinator.sharing.descriptors import hang_up, private, private_descriptors, private_pair
 from tenure.coordinator.sharing.messages import PROTOCOL, receive, send
 from tenure.engine.protocol import Status
-from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
+from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from tenure._store.machine import KeyValueMachine
     from tenure.coordinator.member_store import Store
     from tenure.coordinator.sharing.descriptors import Descriptor
     from tenure.coordinator.sharing.directory import SharedDirectory
+    from tenure.engine.front_ends import HostFacts
 
 __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
 
@@ -59,6 +62,8 @@ class Holder:
         self._arguments = arguments
         self._pid = os.getpid()
         self._closing = False
+        self._exporter: Exporter | None = None
+        self._not_exported = ""  # the reason
         self._connections: dict[socket.socket, threading.Thread] = {}
         with contextlib.ExitStack() as stack:
             stack.callback(claim.close)
@@ -78,11 +83,20 @@ class Holder:
         deadline = time.monotonic() + RELEASE_S
         while True:
             try:
-                return open_member(self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno())])
+                return open_member(
+                    self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno()), self._export]
+                )
             except DirectoryLocked:
                 if time.monotonic() > deadline:
                     raise
             time.sleep(RETRY_S)
+
+    def _export(self, facts: HostFacts) -> Exporter | None:
+        try:
+            self._exporter = Exporter(cast("KeyValueMachine", facts.state_machine))
+        except OSError as error:
+            self._exporter, self._not_exported = None, f"the holder cannot share it: {error}"
+        return self._exporter
 
     def _accept(self) -> None:
         arrivals = select.poll()
@@ -128,8 +142,19 @@ class Holder:
             "shutdown_timeout_s": config.shutdown_timeout_s,
             "max_unit_bytes": config.options()["max_unit_bytes"],
             "max_frame_bytes": config.max_frame_bytes,
+            "not_exported": self._not_exported,
         }
-        send(connection, welcome, [self._door.fileno()])
+        memory = []
+        if self._exporter is not None:
+            try:
+                memory = private_descriptors(self._exporter.admit)
+            except Closed as error:  # the process still attaches, so that its calls learn why the member has failed
+                welcome["not_exported"] = str(error)
+        try:
+            send(connection, welcome, [self._door.fileno(), *(one.fileno() for one in memory)])
+        finally:
+            for one in memory:
+                one.close()
 
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
         if name == "state_hash":

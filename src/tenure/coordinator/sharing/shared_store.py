@@ -11,7 +11,7 @@ from tenure.coordinator.member_store import Store
 from tenure.coordinator.sharing.descriptors import fill_standard_streams
 from tenure.coordinator.sharing.directory import SharedDirectory
 from tenure.coordinator.sharing.holder import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
-from tenure.coordinator.sharing.socket_backend import SocketBackend
+from tenure.coordinator.sharing.mapped_backend import MappedBackend
 
 if TYPE_CHECKING:
     import os
@@ -25,7 +25,7 @@ NOT_SHARED = "a shared store has no `{}`, since its member may run in another pr
 class SharedEngine:
     """The status, leadership and membership calls of `NativeEngine`, carried out by the holder."""
 
-    def __init__(self, backend: SocketBackend) -> None:
+    def __init__(self, backend: MappedBackend) -> None:
         self._backend = backend
 
     def __getattr__(self, name: str) -> Any:
@@ -43,13 +43,13 @@ class SharedStore(Store):
     """A store whose member runs in some process of this machine. It survives forks, and can be pickled."""
 
     engine: Any  # a `SharedEngine`
-    _backend: SocketBackend
+    _backend: MappedBackend
 
     def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments) -> None:
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path
-        self._bind(SocketBackend(shared, arguments))
+        self._bind(MappedBackend(shared, arguments))
         self.engine = SharedEngine(self._backend)
 
     @property
