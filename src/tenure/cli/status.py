@@ -69,7 +69,8 @@ def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path |
     else:
         console = console_for_tables()
         console.print(status_table(list(reports.items()), wide=console.width >= WIDE))
-        for line in (*notice_lines(reports.values()), *unreachable_lines(reports.values())):
+        errors = (f"{address}: {report['error']}" for address, report in reports.items() if "error" in report)
+        for line in (*errors, *notice_lines(reports.values()), *unreachable_lines(reports.values())):
             console.print(line, markup=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
