@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -13,7 +14,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 OF_THE_IMAGE = re.compile(r"(?<![\w.])/(source|wheels|data)\b")
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.uninstrumented, pytest.mark.timeout(900)]
 
 
 def steps() -> list[tuple[str, str]]:
@@ -27,6 +28,7 @@ def copy_checkout(to: Path) -> None:
     """What `COPY .` takes: committed files, as they are in the working tree, and the history."""
     names = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
     subprocess.run(["git", "clone", "--quiet", "--shared", "--no-checkout", str(ROOT), str(to)], check=True)
+    subprocess.run(["git", "read-tree", "HEAD"], cwd=to, check=True)  # setuptools-scm finds files by the index
     for name in filter(None, names.split("\0")):
         if (ROOT / name).is_file():
             (to / name).parent.mkdir(parents=True, exist_ok=True)
@@ -36,7 +38,9 @@ def copy_checkout(to: Path) -> None:
 def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
     if not (ROOT / ".git").exists():
         pytest.skip("needs the repository")
-    environment = dict(os.environ)
+    # With PYTHONPATH, pip would find this checkout installed, and the member would run it instead of the wheel.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TENURE_"))}
+    environment["TENURE_QUICK"] = "1"  # the steps are under test, not the optimizer
     entry = None
     stage = 0
     for instruction, rest in steps():
@@ -52,7 +56,7 @@ def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
             command = OF_THE_IMAGE.sub(lambda found: f"{tmp_path}/{found[1]}", rest)
             if os.geteuid() != 0:
                 command = re.sub(r"--(owner|group) \d+", "", command)
-            subprocess.run(["sh", "-c", command], env=environment, check=True)
+            subprocess.run(["sh", "-c", command], cwd=tmp_path, env=environment, check=True)
         elif instruction == "ENTRYPOINT":
             entry = rest
         else:
@@ -60,18 +64,11 @@ def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
     assert entry == '["tenure"]'
     assert (tmp_path / "data").is_dir()
     assert not (tmp_path / "wheels").exists()
-    member = [
-        "tenure",
-        "serve",
-        "--id",
-        "1",
-        "--cluster",
-        "c",
-        "--directory",
-        str(tmp_path / "data"),
-        "--until-input-ends",
-    ]
+    member = [tmp_path / f"python-{stage}/bin/tenure", "serve", "--cluster", "c", "--directory", "data"]
+    member += ["--member", "1=127.0.0.1:0,redis=127.0.0.2:0,dynamodb=127.0.0.3:0", "--until-input-ends"]
     started = subprocess.run(
-        [*member, "--member", "1=127.0.0.1:0"], env=environment, input=b"", capture_output=True, timeout=60, check=False
+        member, cwd=tmp_path, env=environment, input="", capture_output=True, text=True, timeout=60, check=False
     )
-    assert started.returncode == 0, started.stderr.decode()
+    assert started.returncode == 0, started.stderr
+    assert json.loads(started.stdout)["ready"]
+    assert "scripts" not in started.stderr  # the warning of a member without Lua

@@ -21,6 +21,7 @@ pytestmark = [
     pytest.mark.skipif(not PLUGINS.is_dir(), reason="needs terraform-provider-aws, in TERRAFORM_PLUGINS"),
 ]
 
+# The provider also asks KMS about a table's key. No request may leave this machine.
 PROVIDER = """
 provider "aws" {
   region = "us-east-1"
@@ -30,7 +31,12 @@ provider "aws" {
   skip_metadata_api_check = true
   skip_requesting_account_id = true
   skip_region_validation = true
-  endpoints { dynamodb = "%s" }
+  endpoints {
+    dynamodb = "%(url)s"
+    kms = "%(url)s"
+    sts = "%(url)s"
+    iam = "%(url)s"
+  }
 }
 variable "later" { default = false }
 """
@@ -90,8 +96,10 @@ resource "aws_dynamodb_table" "bookings" {
 
 
 def test_plans_are_clean(server, tmp_path):
-    (tmp_path / "main.tf").write_text(PROVIDER % server.url + TABLES)
+    (tmp_path / "main.tf").write_text(PROVIDER % {"url": server.url} + TABLES)
     environment = os.environ | {"AWS_EC2_METADATA_DISABLED": "true", "CHECKPOINT_DISABLE": "1"}
+    environment |= {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
+    environment |= {"AWS_ENDPOINT_URL": server.url}
 
     def terraform(command, *arguments):
         done = subprocess.run(
