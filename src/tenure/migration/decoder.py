@@ -7,6 +7,7 @@ agree on the types up to 21 and number later ones independently. Invalid input r
 from __future__ import annotations
 
 import io
+import math
 import struct
 from typing import TYPE_CHECKING
 
@@ -108,9 +109,11 @@ def decode_payload(payload: bytes) -> Value:
 
 
 def paired(kind: Kind, elements: list[bytes]) -> Collection:
-    """A hash or a sorted set from the elements of a compact encoding."""
+    """A hash or a sorted set whose elements have been checked."""
     if len(elements) % 2:
         raise ValueError(f"a {kind} has an odd number of elements")
+    if kind == "zset" and any(math.isnan(float(score)) for score in elements[1::2]):
+        raise ValueError("a score is not a number")
     return Collection(kind, elements)
 
 
@@ -163,7 +166,7 @@ def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
         else:
             size = decoder.take(1)[0]
             elements.append({254: b"inf", 255: b"-inf"}.get(size) or decoder.take(size))
-    return Collection("zset", elements)
+    return paired("zset", elements)
 
 
 def expiring_hash(fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
@@ -200,11 +203,10 @@ def read_stream(decoder: Decoder, layout: int) -> Stream:
         raise ValueError("a stream is damaged")
     length = decoder.length()
     stream = Stream(nodes, length, decoder.stream_id(), (0, 0), (0, 0), length, {})
+    stream.first_id = min((id for id, _ in stream.entries()), default=(0, 0))  # also checks every entry
     if layout >= 2:
-        stream.first_id, stream.max_deleted_id = decoder.stream_id(), decoder.stream_id()
+        _first_id, stream.max_deleted_id = decoder.stream_id(), decoder.stream_id()
         stream.entries_added = decoder.length()
-    else:
-        stream.first_id = next((id for id, _ in stream.entries()), (0, 0))
     stream.groups = {decoder.string(): read_group(decoder, layout) for _ in range(decoder.length())}
     if layout >= 4:  # what XADD IDMP remembers of recent producers, between two settings and two counters
         decoder.lengths(2)

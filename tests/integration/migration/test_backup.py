@@ -18,6 +18,7 @@ from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
 from tenure.coordinator.store import free_addresses
 from tenure.engine import NativeEngine
+from tenure.migration.backup import Backup
 from tenure.testing import Cluster
 
 TOKEN = "a-token-for-operators"
@@ -83,6 +84,36 @@ def test_every_group_is_restored_and_the_cluster_restarts_and_grows(tmp_path):
         first.wait_for_leader()
         first.add_voter(2, members[2], timeout=30)
         assert dict(ShardedCoordinator.over(second).kv.items()) == items
+
+
+class Journal:
+    text = b""
+
+    def apply(self, batch):
+        self.text += b"".join(command.data for command in batch)
+        return [self.text] * len(batch)
+
+    def snapshot(self):
+        return [self.text]
+
+    def restore(self, pieces):
+        self.text = b"".join(pieces)
+
+
+@pytest.mark.long
+def test_a_state_machine_in_python_is_restored(tmp_path):
+    common = {"cluster_id": "journal", "member_id": 1, "members": free_addresses([1])}
+    with (
+        NativeEngine(Journal(), directory=tmp_path / "old", **common) as engine,
+        (tmp_path / "backup").open("wb") as file,
+    ):
+        engine.wait_for_leader()
+        engine.propose(b"before ")
+        Backup(engine, 30).write(file)
+    run("restore", tmp_path / "backup", tmp_path / "new")
+    with NativeEngine(Journal(), directory=tmp_path / "new", **common) as engine:
+        engine.wait_for_leader()
+        assert engine.propose(b"after").value == b"before after"
 
 
 @pytest.mark.long

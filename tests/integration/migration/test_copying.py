@@ -12,7 +12,7 @@ from tenure import Config
 from tenure.migration import copying, server
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.report import MigrationError, Report
-from tenure.migration.values import now_ms
+from tenure.migration.values import contents, now_ms
 from tenure.testing import Cluster
 
 from .data import LIBRARY, ask_all, assert_equal, fill
@@ -182,7 +182,8 @@ def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
         data = bytearray(whole)
         data[dice.randrange(len(data))] = dice.randrange(256)
         try:
-            DumpFile(io.BytesIO(data + bytes(8)), "dump").verify(Notes())
+            for entry in DumpFile(io.BytesIO(data + bytes(8)), "dump").entries(Notes(), "reading"):
+                contents(entry.value)
         except MigrationError:
             refused += 1
     assert refused > 100

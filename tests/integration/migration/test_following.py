@@ -3,10 +3,12 @@
 import contextlib
 import os
 import signal
+import subprocess
 
 import pytest
-from tests.integration.redis.cluster import wait_until
+from tests.integration.redis.cluster import free_port, wait_until
 
+from certificates import Authority
 from tenure.migration import following
 from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
@@ -15,7 +17,7 @@ from tenure.migration.report import MigrationError
 from tenure.migration.server import CHECKPOINT, Server
 
 from .data import assert_equal, fill, writing
-from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, tenure
+from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, command_line, tenure
 
 KEYS = int(os.environ.get("TENURE_MIGRATION_KEYS", "500"))
 
@@ -95,6 +97,36 @@ def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, me
     assert "\n0 keys copied again, 0 deleted" in importer.log.read_text()
     assert source.info("stats")["sync_full"] == 1
     assert_equal(source, member)
+
+
+@pytest.mark.long
+def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member, tmp_path):
+    authority, port = Authority(tmp_path), free_port()
+    own = authority.issue()
+    files = ("--tls-cert-file", own.certificate, "--tls-key-file", own.key)
+    source = start("redis-server", "--tls-port", str(port), "--tls-auth-clients", "no", *files)
+    url = f"rediss://localhost:{port}?ssl_ca_certs={authority.certificate}"
+    terminal, device = os.openpty()
+    command = ["setsid", "--ctty", *command_line("import", "--follow", url, member.url)]
+    shown = bytearray()
+
+    def wait_for(text):
+        while text not in shown:
+            shown.extend(os.read(terminal, 1 << 16))
+
+    environment = os.environ | {"TERM": "xterm", "COLUMNS": "120"}
+    with subprocess.Popen(command, stdin=device, stdout=device, stderr=device, env=environment) as importer:
+        os.close(device)
+        try:
+            wait_for(b"caught up")
+            source("SET a 1")
+            wait_for(b"following: 1 writes")
+            os.write(terminal, b"switch\n")
+            wait_for(b"1 keys copied, 0 not copied, 0 different")
+            assert importer.wait(60) == 0
+        finally:
+            importer.kill()
+            os.close(terminal)
 
 
 def test_keys_of_the_target_are_deleted_only_on_request(start, member):
