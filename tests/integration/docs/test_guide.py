@@ -121,7 +121,8 @@ def test_console_examples(document, place):
     typed = commands(found)
     if not typed:
         pytest.skip("no commands in it")
-    needed = [tool for tool in ("redis-cli", "redis-server", "curl", "aws") if re.search(rf"\b{tool}\b", "\n".join(typed))]
+    tools = ("redis-cli", "redis-server", "curl", "aws")
+    needed = [tool for tool in tools if re.search(rf"\b{tool}\b", "\n".join(typed))]
     missing = [tool for tool in needed if not shutil.which(tool)]
     if missing:
         pytest.skip(f"needs {missing}")

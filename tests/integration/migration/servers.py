@@ -15,8 +15,9 @@ import sys
 
 import pytest
 import redis
-from tests.integration.redis.cluster import free_port, wait_until
+from tests.integration.redis.cluster import wait_until
 from tests.integration.redis.peers import lacking
+from tests.ports import free_port
 
 OTHER_PROGRAMS = [
     pytest.param(program, marks=pytest.mark.long, id="-".join(program.split("/")[-3::2]))

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from tests.integration.redis.cluster import wait_until
+from tests.ports import free_addresses
 
 import tenure
 from tenure import admin
 from tenure._store.machine import KeyValueMachine
 from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
-from tenure.coordinator.store import free_addresses
 from tenure.engine import NativeEngine
 from tenure.migration.backup import Backup
 from tenure.testing import Cluster

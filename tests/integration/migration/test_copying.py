@@ -6,7 +6,8 @@ import random
 
 import pytest
 import redis
-from tests.integration.redis.cluster import free_port, wait_until
+from tests.integration.redis.cluster import wait_until
+from tests.ports import free_port
 
 from tenure import Config
 from tenure.migration import copying, server

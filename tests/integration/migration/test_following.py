@@ -6,7 +6,8 @@ import signal
 import subprocess
 
 import pytest
-from tests.integration.redis.cluster import free_port, wait_until
+from tests.integration.redis.cluster import wait_until
+from tests.ports import free_port
 
 from certificates import Authority
 from tenure.migration import following
