@@ -46,6 +46,14 @@ cdef uint32_t stored_at(const Key* arguments, uint32_t count, uint32_t i) noexce
     return found
 
 
+cdef uint32_t migrated_at(const Key* arguments, uint32_t count) noexcept nogil:
+    """Where MIGRATE's list of keys begins; 0: it has none."""
+    cdef uint32_t i = 6
+    while i < count and not is_word(arguments[i], b"keys"):
+        i += 3 if is_word(arguments[i], b"auth2") else 2 if is_word(arguments[i], b"auth") else 1
+    return i + 1 if i < count else 0
+
+
 cdef KeyPlaces keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef KeyPlaces k
     cdef uint32_t at
@@ -55,6 +63,11 @@ cdef KeyPlaces keys_of(const Command* command, const Key* arguments, uint32_t co
     if strcmp(command.name, b"watch") == 0:
         k.first = 1
         k.end = count
+        return k
+    if count >= 6 and strcmp(command.name, b"migrate") == 0:
+        at = migrated_at(arguments, count)
+        k.first = at if at else 3
+        k.end = count if at else 4
         return k
     if command.flags & FLAG_MOVABLE_KEYS:
         at = counted_at(command.name)

@@ -269,3 +269,9 @@ def test_broken_requests_are_told_so_and_cut_off(shared: Cluster, redis_server: 
                 wire.reply()
     assert replies[0] == replies[1]
     assert type(replies[0][1]) is Error
+
+
+def test_the_keys_of_migrate_are_named(shared: Cluster, redis_server: int) -> None:
+    commands = "COMMAND GETKEYS MIGRATE h 1 a 0 9 COPY; COMMAND GETKEYS MIGRATE h 1 '' 0 9 AUTH keys KEYS a b"
+    with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
+        assert ours.run(commands) == theirs.run(commands)

@@ -113,6 +113,8 @@ def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_t
     with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=60 * 10**9) as made:
         assert by_name(made.members[1].port) in [place(member) for member in made.members.values()]
         old, asked = made.leader(), made.follower()
+        with Wire(asked.port) as wire:
+            wait_until(lambda: str(wire.call("SENTINEL", "SENTINELS", "x")).count("b'sentinel'") == 2)  # none is down
         old.close()
         answers = []
         wait_until(lambda: answers.append(by_name(asked.port)) or answers[-1] != place(old))

@@ -11,11 +11,14 @@ import redis
 from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 
-from .cluster import wait_until
+from .cluster import cluster, wait_until
 from .wire import Status, Wire, parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.faults.proxy import Network
 
     from .cluster import Cluster, Member
 
@@ -195,3 +198,16 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
             assert cache is not None
             if member is shared.leader():
                 wait_until(lambda: [reader.get(name) for name in names] and cache.size == len(names))
+
+
+@pytest.mark.long
+def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Path, network: Network) -> None:
+    with cluster(tmp_path, 3, network=network, snapshot_every=8, segment_bytes=2 << 20, snapshot_hold_bytes=1) as made:
+        leader, behind = made.leader(), made.follower()
+        with Wire(behind.port, timeout_s=50) as reader, Wire(leader.port) as writer:
+            reader.run("HELLO 3; CLIENT TRACKING ON; GET cached")
+            network.hold(*made.links_of(behind))
+            for number in range(200):
+                writer.call("SET", "cached" if number == 100 else "filler", bytes(1 << 19))
+            network.let_go()
+            assert told(reader) is None

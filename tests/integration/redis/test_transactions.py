@@ -148,3 +148,11 @@ def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Cluster
 def test_a_pause_of_writes_lets_a_transaction_pass_that_only_reads(shared: Cluster) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.run("CLIENT PAUSE 60000 WRITE; MULTI; GET unset; EXEC; CLIENT UNPAUSE")[3] == [None]
+
+
+def test_the_replies_of_commands_about_the_connection_are_limited(shared: Cluster) -> None:
+    with Wire(shared.leader().port) as subscriber, Wire(shared.leader().port) as wire:
+        subscriber.call("SUBSCRIBE", b"x" * (4 << 20))
+        replies = wire.run("MULTI;" + "PUBSUB CHANNELS;" * 18 + "SET a 1; EXEC")[-1]
+    assert isinstance(replies, list)
+    assert replies[-2:] == [Error(b"ERR not executed: the transaction's reply is too large"), Status(b"OK")]

@@ -145,8 +145,10 @@ cdef bint pass_reply(Client* c, Reader* replies) noexcept nogil:
     return reply_raw(&c.output, begin, replies.at - begin)
 
 
-cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q) noexcept nogil:
+cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q, size_t output_limit) noexcept nogil:
     cdef char refusal[REFUSAL_BYTES]
+    if c.output.size > output_limit and q.command.session != SESSION_SELECT:    # later parts have used that database
+        return error(&c.output, b"ERR not executed: the transaction's reply is too large")
     if is_forbidden(c, q.command, q.arguments.data, <uint32_t>q.arguments.size, refusal):
         return error(&c.output, refusal)        # the user has lost the right since the command was queued
     if q.command.session == SESSION_UNWATCH:
@@ -158,13 +160,13 @@ cdef bint append_replies(ClientSide* s, Client* c, Op* op, Reader* replies) noex
     cdef bint enough = reply_array(&c.output, op.arguments), untracked = False
     cdef uint32_t tracking = c.tracking.flags
     cdef QueueReader q = queue_of(op)
-    cdef size_t begin
+    cdef size_t begin, limit = c.output.size + op.value.size + MOST_PARTS_BYTES
     while enough and q.r.at < q.r.end:
         begin = c.output.size
         enough = dequeue(s, &q)
         if q.command.flags & FLAG_SESSION and q.arguments.size:
             replies.at = reply_end(replies.at, replies.end)
-            enough = enough and run_deferred(s, c, &q)
+            enough = enough and run_deferred(s, c, &q, limit)
         else:
             enough = enough and pass_reply(c, replies)
             untracked = untracked or (c.tracking.flags != tracking and may_cache(c, q.command))
