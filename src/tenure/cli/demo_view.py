@@ -258,7 +258,7 @@ def sums(total: Totals) -> Table:
     return table
 
 
-LAPSES = {"deadline": "deadline (nobody renewed them in time)", "withdrawn": "withdrawal (leadership ended)"}
+LAPSES = {"deadline": "deadline (not renewed in time)", "withdrawn": "withdrawal (leadership ended)"}
 ROLE_STYLES = STYLES | {"stopped": "bold red", "down": "bold red", "silent": "yellow"}
 
 
