@@ -7,6 +7,7 @@ an error when the holder ends or time runs out: the reply's code says whether th
 from __future__ import annotations
 
 import asyncio
+import select
 import socket
 import struct
 import weakref
@@ -28,7 +29,7 @@ REQUEST = struct.Struct("=IIQ")
 REPLY = struct.Struct("=IiQQQ")
 NOT_SENT: Reply = (Code.CLOSED, 0, 0, b"")
 LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
-READ_BYTES = 1 << 16
+FIRST_BYTES, MORE_BYTES = 448, 1 << 16  # to read at once; Python allocates the smaller size much faster
 STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
 GRACE_S = 0.25  # for the reply to GIVE_UP
 
@@ -37,14 +38,15 @@ class Frames:
     """A socket, and what has arrived of the next replies."""
 
     def __init__(self, connection: socket.socket) -> None:
+        connection.setblocking(False)
         self.socket = connection
         self.broken = False
         self._input = bytearray()
         self._tag = 0
         weakref.finalize(self, connection.close).atexit = False  # only then is it certain that no thread uses it
 
-    def _receive(self) -> None:
-        data = self.socket.recv(READ_BYTES)
+    def _receive(self, most_bytes: int) -> None:
+        data = self.socket.recv(most_bytes)
         if not data:
             raise ConnectionError("the holder has closed the connection")
         self._input += data
@@ -63,6 +65,12 @@ class Frames:
 
 class Channel(Frames):
     """For one thread at a time."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self._readable, self._writable = select.poll(), select.poll()
+        self._readable.register(connection, select.POLLIN)
+        self._writable.register(connection, select.POLLOUT)
 
     def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """Send a request and wait for its reply."""
@@ -84,18 +92,12 @@ class Channel(Frames):
                 hang_up(self.socket)
         return reply or LOST
 
-    def _limit(self, deadline: float) -> bool:
-        """Set the time limit of the next system call. Returns whether any time is left."""
-        limit_s = min(deadline - now_s(), STEP_S)
-        if limit_s > 0 and limit_s != self.socket.gettimeout():
-            self.socket.settimeout(limit_s)
-        return limit_s > 0
-
     def _send(self, data: bytes | memoryview, deadline: float) -> None:
-        while self._limit(deadline):
+        while (left_s := deadline - now_s()) > 0:
             try:
                 sent = self.socket.send(data, socket.MSG_NOSIGNAL)
-            except TimeoutError:
+            except BlockingIOError:
+                self._writable.poll(min(left_s, STEP_S) * 1000)
                 continue
             if sent == len(data):
                 return
@@ -103,14 +105,13 @@ class Channel(Frames):
         raise TimeoutError
 
     def _wait(self, deadline: float, is_closed: Callable[[], bool]) -> Reply | None:
-        while self._limit(deadline):
-            try:
-                self._receive()
-            except TimeoutError:
-                if is_closed():
-                    break
-            if (found := self._next_reply()) is not None:
-                return found[1]
+        while (left_s := deadline - now_s()) > 0:
+            if self._readable.poll(min(left_s, STEP_S) * 1000):
+                self._receive(MORE_BYTES if self._input else FIRST_BYTES)
+                if (found := self._next_reply()) is not None:
+                    return found[1]
+            elif is_closed():
+                break
         return None
 
 
@@ -119,7 +120,6 @@ class AsyncChannel(Frames):
 
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
-        connection.setblocking(False)
         self._loop = asyncio.get_running_loop()
         self._output = bytearray()
         self._pending: dict[int, asyncio.Future[Reply]] = {}
@@ -128,6 +128,8 @@ class AsyncChannel(Frames):
 
     async def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """Send a request and wait for its reply. Cancelling gives the request up."""
+        if now_s() >= deadline:
+            return NOT_SENT
         tag = self._tag = self._tag + 1
         reply: asyncio.Future[Reply] = self._loop.create_future()
         self._pending[tag] = reply
@@ -181,7 +183,7 @@ class AsyncChannel(Frames):
 
     def _read(self) -> None:
         try:
-            self._receive()
+            self._receive(MORE_BYTES)
         except BlockingIOError:
             return
         except OSError:
