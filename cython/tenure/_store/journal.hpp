@@ -10,6 +10,8 @@
 
 namespace tenure {
 
+constexpr int JOURNAL_LANDMARKS = 256;
+
 struct Journal {
     std::atomic<uint32_t> holders{1};
     alignas(64) std::atomic<uint64_t> oldest;   // words since the beginning: what is behind it is there
@@ -19,6 +21,7 @@ struct Journal {
     Wakeup wakeup;
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;
+    std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
 
     std::atomic<uint64_t>* words() const noexcept {
         return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);

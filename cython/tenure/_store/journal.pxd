@@ -17,6 +17,8 @@ cdef enum:
     JOURNAL_WORDS = 1 << 19     # 4 MiB
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
+    const uint64_t JOURNAL_LANDMARKS
+
     cdef cppclass Journal:
         atomic[uint32_t] holders
         atomic[uint64_t] oldest
@@ -24,6 +26,7 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
         atomic[uint64_t] version
         atomic[uint32_t] readers
         Wakeup wakeup
+        atomic[uint64_t]* landmarks
 
 cdef struct Record:
     uint64_t before
@@ -57,3 +60,5 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # The record at a place; `head`: without its entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
+# From the record at `at`, skips most of the records that end before `version`, without reading each.
+cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

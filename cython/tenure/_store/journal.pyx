@@ -71,6 +71,8 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
     journal_set_word(j, at, before)
     journal_set_word(j, at + 1, behind)
     journal_set_word(j, at + 2, size)
+    # relaxed: a reader checks a landmark against `newest`, like any other position
+    j.landmarks[at % JOURNAL_WORDS * JOURNAL_LANDMARKS // JOURNAL_WORDS].store(at, memory_order_relaxed)
     at += HEAD_WORDS
     for i in range(size // 8):
         memcpy(&word, entry + 8 * i, 8)
@@ -102,3 +104,13 @@ cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* 
         word = journal_word(j, at + HEAD_WORDS + i)
         memcpy(into.entry.data + 8 * i, &word, 8)
     return JOURNAL_READ if journal_was_there(j, at) else JOURNAL_GONE
+
+
+cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil:
+    cdef uint64_t i, landmark
+    cdef Record record
+    for i in range(JOURNAL_LANDMARKS):
+        landmark = j.landmarks[i].load(memory_order_relaxed)    # relaxed: see `journal_add`
+        if landmark > at and journal_read(j, landmark, True, &record) == JOURNAL_READ and record.before < version:
+            at = landmark
+    return at

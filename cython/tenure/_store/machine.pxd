@@ -39,6 +39,8 @@ cdef int evaluate_in(
 cdef int resume_in(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
 cdef bint while_paused_in(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
+cdef Journal* journal_of(const Store* s) noexcept nogil        # null: no machine has this store
+
 
 cdef class KeyValueMachine(EarlierMachine):
     cdef readonly object view   # a `LocalView`, untyped so that this file's users do not depend on `reading.pxd`

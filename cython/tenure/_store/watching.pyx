@@ -20,15 +20,114 @@ from tenure._store.changes cimport (
 )
 from tenure._store.codec cimport Reader
 from tenure._store.journal cimport (
-    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, Record, journal_read,
+    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, journal_read, journal_skip,
 )
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, key_of, view_check, view_get_unchanged, view_of
 from tenure._store.tree cimport key_compare
 
 
-cdef enum:
-    WHOLE = 0xFFFFFFFF          # more changes than a unit has
+cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
+    """Whether the records after the version `before` have all that was not seen yet."""
+    return before < w.version or (before == w.version and w.number == WHOLE)
+
+
+cdef bint find_place(Watch* w) noexcept nogil:
+    """Finds the first record with something new, or the end. False: the journal does not reach back far enough."""
+    cdef const Journal* j = w.journal
+    cdef JournalCode code
+    cdef uint64_t before
+    while not w.placed:
+        w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)  # acquire: it is there, or seen to be gone
+        before = j.version.load(memory_order_acquire)       # acquire: the records that lead to it
+        code = journal_read(j, w.at, True, &w.record)
+        if code == JOURNAL_READ:
+            before = w.record.before
+        if code != JOURNAL_GONE and not follows(w, before):
+            return False
+        while code == JOURNAL_READ and follows(w, w.record.behind):
+            w.at = w.record.next
+            code = journal_read(j, w.at, True, &w.record)
+        w.placed = code != JOURNAL_GONE
+    return True
+
+
+cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
+    return one.version > w.version or (one.version == w.version and one.number > w.number)
+
+
+cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    """False without memory."""
+    if not is_new(w, one) or database != w.database or key_compare(key, w.first) < 0:
+        return True
+    if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
+        return True
+    one.kind = kind
+    one.key = key
+    return w.found.push(one[0])
+
+
+cdef inline bint replaces_database(const Change* c, uint32_t database) noexcept nogil:
+    if c.kind == EFFECT_FLUSH:
+        return c.number == database or c.number == ALL_DATABASES
+    return c.kind == EFFECT_SWAP and (c.database == database or c.other == database)
+
+
+cdef JournalCode take_record(Watch* w) noexcept nogil:
+    cdef Reader r = Reader(w.record.entry.data + 1, w.record.entry.data + w.record.size, False)
+    cdef bint room = True
+    cdef KeyChange one
+    cdef Change c
+    memset(&c, 0, sizeof(c))
+    c.kind = EFFECT_ATOMIC_WRITE
+    one.version = w.record.before
+    one.number = 0
+    while r.at < r.end and room:
+        take_change(&r, &c)
+        one.number += 1
+        one.value = c.value
+        if r.bad or (is_new(w, &one) and replaces_database(&c, w.database)):
+            return JOURNAL_GONE
+        if c.kind == EFFECT_ATOMIC_WRITE:
+            one.version += 1
+            one.number = 0
+        elif c.kind == EFFECT_MOVE:
+            room = note(w, &one, EFFECT_DROP, c.database, c.key)
+            one.number += 1
+            room = room and note(w, &one, c.kind, c.other, c.second)
+        elif c.kind == EFFECT_COPY:
+            room = note(w, &one, c.kind, c.other, c.second)
+        elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_END:
+            room = note(w, &one, c.kind, c.database, c.key)
+    if not room:
+        return JOURNAL_NO_MEMORY
+    if one.version >= w.version:        # else this member has not come as far as the watcher yet
+        w.version = one.version
+        w.number = WHOLE
+    w.at = w.record.next
+    return JOURNAL_READ
+
+
+cdef JournalCode watch_next(Watch* w) noexcept nogil:
+    cdef JournalCode code = JOURNAL_GONE
+    cdef uint64_t reached = 0
+    w.found.clear()
+    while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's place
+        if not find_place(w):
+            return JOURNAL_GONE
+        reached = w.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
+        code = journal_read(w.journal, w.at, False, &w.record)
+        w.placed = code != JOURNAL_GONE
+    if code == JOURNAL_END and reached > w.version:     # the journal was being restarted when the place was found
+        return JOURNAL_GONE
+    if code != JOURNAL_READ:
+        return code
+    return take_record(w) if follows(w, w.record.before) else JOURNAL_GONE
+
+
+cdef void watch_release(Watch* w) noexcept nogil:
+    w.record.entry.release()
+    w.found.release()
 
 
 class Forgotten(Exception):
@@ -39,116 +138,35 @@ class Forgotten(Exception):
 cdef class Watcher:
     """Changes of first <= key < end (None: to the end) in one database, behind a place. One thread at a time."""
     cdef View view
-    cdef uint32_t database
-    cdef bytes first
-    cdef bytes end
-    cdef uint64_t version       # of the last unit that was seen, in part or as a whole
-    cdef uint64_t number        # changes of it that were seen
-    cdef uint64_t at            # in the journal; meaningless unless `placed`
-    cdef bint placed
-    cdef Record record
+    cdef tuple bounds           # `watch` points into them
+    cdef Watch watch
 
     def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
                   bytes first=b"", bytes end=None, uint32_t database=0):
         self.view = view_of(machine)
         view_check(self.view, database)
-        memset(&self.record, 0, sizeof(self.record))
-        self.version = version
-        self.number = number
-        self.first = first
-        self.end = end
-        self.database = database
+        self.bounds = (first, end)
+        self.watch.journal = self.view.journal
+        self.watch.database = database
+        self.watch.version = version
+        self.watch.number = number
+        key_of(first, &self.watch.first)
+        if end is not None:
+            key_of(end, &self.watch.end)
 
     def __dealloc__(self):
-        self.record.entry.release()
+        watch_release(&self.watch)
 
-    cdef bint follows(self, uint64_t before):
-        """Whether what comes behind the version `before` has all that was not seen yet."""
-        return before < self.version or (before == self.version and self.number == WHOLE)
-
-    cdef int find_place(self) except -1:
-        """The first record that has something behind `version`, or the end."""
-        cdef const Journal* j = self.view.journal
-        cdef JournalCode code = JOURNAL_READ
-        cdef uint64_t before
-        while True:
-            self.at = j.oldest.load(memory_order_acquire)       # acquire: the record is there, or is seen to be gone
-            before = j.version.load(memory_order_acquire)       # acquire: the records that lead to it
-            code = journal_read(j, self.at, True, &self.record)
-            if code == JOURNAL_READ:
-                before = self.record.before
-            if code != JOURNAL_GONE and not self.follows(before):
-                raise Forgotten
-            while code == JOURNAL_READ and (self.record.behind < self.version or (
-                    self.record.behind == self.version and self.number == WHOLE)):
-                self.at = self.record.next
-                code = journal_read(j, self.at, True, &self.record)
-            if code != JOURNAL_GONE:
-                self.placed = True
-                return 0
-
-    cdef bint concerns(self, uint32_t database, Key key):
-        cdef Key bound
-        if database != self.database:
-            return False
-        key_of(self.first, &bound)
-        if key_compare(key, bound) < 0:
-            return False
-        if self.end is None:
-            return True
-        key_of(self.end, &bound)
-        return key_compare(key, bound) < 0
-
-    cdef int tell(self, list found, uint32_t kind, uint32_t database, Key key, Key value) except -1:
-        if not self.concerns(database, key):
-            return 0
-        if kind == EFFECT_DROP:
-            told = None
-        elif kind == EFFECT_STRING:
-            told = PyBytes_FromStringAndSize(value.bytes, value.size)
+    cdef int report(self, list found, const KeyChange* one) except -1:
+        if one.kind == EFFECT_DROP:
+            value = None
+        elif one.kind == EFFECT_STRING:
+            value = PyBytes_FromStringAndSize(one.value.bytes, one.value.size)
         else:
-            told = view_get_unchanged(self.view, database, key, self.version)
-            if told is None:
+            value = view_get_unchanged(self.view, self.watch.database, one.key, one.version)
+            if value is None:
                 return 0
-        found.append((self.version, self.number, PyBytes_FromStringAndSize(key.bytes, key.size), told))
-        return 0
-
-    cdef int take_entry(self, list found) except -1:
-        """What is new of the record at hand."""
-        cdef uint64_t seen_version = self.version, seen_number = self.number
-        cdef Reader r
-        cdef Change c
-        r.at = self.record.entry.data + 1
-        r.end = self.record.entry.data + self.record.size
-        r.bad = False
-        c.kind = EFFECT_ATOMIC_WRITE
-        self.version = self.record.before
-        self.number = 0
-        while r.at < r.end:
-            take_change(&r, &c)
-            if r.bad:
-                raise SystemError("the journal of the store is damaged")
-            if c.kind == EFFECT_ATOMIC_WRITE:
-                self.version += 1
-                self.number = 0
-                continue
-            self.number += 1
-            if self.version < seen_version or (self.version == seen_version and self.number <= seen_number):
-                continue
-            if (c.kind == EFFECT_FLUSH and (c.number == self.database or c.number == ALL_DATABASES)) or (
-                    c.kind == EFFECT_SWAP and (c.database == self.database or c.other == self.database)):
-                raise Forgotten
-            if c.kind == EFFECT_MOVE:
-                self.tell(found, EFFECT_DROP, c.database, c.key, c.value)
-                self.number += 1
-            if c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
-                self.tell(found, c.kind, c.other, c.second, c.value)
-            elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_END:
-                self.tell(found, c.kind, c.database, c.key, c.value)
-        if self.version < seen_version:
-            self.version, self.number = seen_version, seen_number       # this member has not come as far yet
-        else:
-            self.number = WHOLE
+        found.append((one.version, one.number, PyBytes_FromStringAndSize(one.key.bytes, one.key.size), value))
         return 0
 
     def move_to(self, View view not None) -> bool:
@@ -156,7 +174,8 @@ cdef class Watcher:
         if view is self.view:
             return False
         self.view = view
-        self.placed = False
+        self.watch.journal = view.journal
+        self.watch.placed = False
         return True
 
     def take(self, uint32_t most=1000) -> list:
@@ -165,27 +184,19 @@ cdef class Watcher:
         Forgotten: something that may have changed is not known here any more. The watcher is of no more use then.
         """
         cdef JournalCode code
-        cdef uint64_t reached
+        cdef size_t i
         cdef list found = []
-        view_check(self.view, self.database)
-        if not self.placed:
-            self.find_place()
+        view_check(self.view, self.watch.database)
         while <size_t>len(found) < most:
-            reached = self.view.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
-            code = journal_read(self.view.journal, self.at, False, &self.record)
+            code = watch_next(&self.watch)
             if code == JOURNAL_END:
-                if reached > self.version:      # the journal was being restarted when the place was found
-                    raise Forgotten
                 break
             if code == JOURNAL_NO_MEMORY:
                 raise MemoryError("no memory for what has changed")
-            if code == JOURNAL_GONE:            # no loss if the member is still catching up with the watcher's place
-                self.find_place()
-                continue
-            if not self.follows(self.record.before):
+            if code == JOURNAL_GONE:
                 raise Forgotten
-            self.at = self.record.next
-            self.take_entry(found)
+            for i in range(self.watch.found.size):
+                self.report(found, &self.watch.found.data[i])
         return found
 
 

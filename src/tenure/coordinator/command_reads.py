@@ -6,21 +6,29 @@ is unchanged. So all reads show one instant, even if different members serve the
 
 from __future__ import annotations
 
+import asyncio
+import time
 from abc import abstractmethod
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from tenure.coordinator.backend import Backend
 from tenure.coordinator.commands import refusal
 from tenure.coordinator.encoding import transaction
+from tenure.coordinator.watching import Change
+from tenure.errors import Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import AsyncIterator, Iterator, Sequence
 
     from tenure.coordinator.backend import HeldState
+    from tenure.coordinator.watching import Place
 
 __all__ = ["CommandReads"]
 
 NO_KEY = -2  # a reply of PTTL
+WHOLE = 0xFFFFFFFF  # in a place: after all changes of its version
+SHORTEST_PAUSE_S, LONGEST_PAUSE_S = 0.002, 0.05  # between two polls of a watcher
 
 
 class CommandReads(Backend):
@@ -76,6 +84,50 @@ class CommandReads(Backend):
     def hold_now(self, database: int, *, fenced: bool) -> HeldState | None:
         """Return None: every read waits for a member."""
         return None
+
+    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+        """See `Backend`."""
+        poll = Poll(first, end, after)
+        while True:
+            with suppress(Timeout):
+                poll.note(self.read(poll.command(), None))
+            yield from poll.take()
+            time.sleep(poll.pause_s)
+
+    async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
+        """See `Backend`."""
+        if after is None:
+            words = [b"TENURE.READ", transaction.encode(0, 0, {}, [], {}), b"", b"", b"+", b"0"]
+            after = int((await self.read_for_asyncio(words, None))[0])
+        poll = Poll(first, end, after)
+        while True:
+            with suppress(Timeout):
+                poll.note(await self.read_for_asyncio(poll.command(), None))
+            for change in poll.take():
+                yield change
+            await asyncio.sleep(poll.pause_s)
+
+
+class Poll:
+    """A watcher that asks the leader for changes, less often while there are none. It outlasts any outage."""
+
+    def __init__(self, first: bytes, end: bytes | None, after: Place) -> None:
+        self._range = (first, end or b"")
+        self._place = (after, WHOLE) if isinstance(after, int) else after
+        self._found: list[Any] = []
+        self.pause_s = 0.0
+
+    def command(self) -> list[bytes]:
+        return [b"TENURE.CHANGES", b"%d" % self._place[0], b"%d" % self._place[1], *self._range]
+
+    def note(self, reply: list[Any]) -> None:
+        *self._found, version, number, more = reply
+        self._place = (version, number)
+        self.pause_s = 0.0 if more or self._found else min(2 * self.pause_s + SHORTEST_PAUSE_S, LONGEST_PAUSE_S)
+
+    def take(self) -> Iterator[Change]:
+        found, self._found = self._found, []
+        return map(Change, found[2::4], found[3::4], found[0::4], found[1::4])
 
 
 class CheckedState:

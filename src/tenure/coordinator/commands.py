@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import ReplyError, decode, encode, transaction
-from tenure.errors import Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
+from tenure.errors import Compacted, Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -122,6 +122,8 @@ def refusal(reply: str) -> TenureError:
     """The error for a reply that is one."""
     if reply.startswith("CHANGED"):
         return Conflict("something that was read has changed meanwhile")
+    if reply.startswith("COMPACTED"):
+        return Compacted("the changes after this place are no longer kept: begin again with a snapshot")
     if reply.startswith("OOM"):
         return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
     if "was executed" in reply:

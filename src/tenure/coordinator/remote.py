@@ -43,12 +43,11 @@ from tenure.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+    from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 
     from tenure.coordinator.backend import HeldState
     from tenure.coordinator.commands import Key
     from tenure.coordinator.transactions import Transaction
-    from tenure.coordinator.watching import Change, Place
 
 __all__ = ["Connected", "connect"]
 
@@ -204,14 +203,6 @@ class Remote(CommandReads):
         """Refused: reading the state would block the event loop."""
         raise InvalidArgument(USE_RUN, field="snapshot")
 
-    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
-        """Refused: only members report changes."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
-
-    def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
-        """Refused: only members report changes."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="watch")
-
     def state_hash(self) -> int:
         """Refused: only members have a state."""
         raise InvalidArgument(NEEDS_A_MEMBER, field="state_hash")
@@ -359,8 +350,8 @@ def told(reply: str) -> Exception:
 class Connected(KeyValue):
     """The keys and values of a group, by way of its members; get it by `tenure.connect`. Closing it ends the sockets.
 
-    Every call of `KeyValue` is here but `watch`, which needs a member. What is read of a snapshot or a listing is of
-    one instant for as long as it stays unchanged; else that is a `Conflict`.
+    It has every call of `KeyValue`. A snapshot or a listing shows one instant as long as what was read stays unchanged;
+    after that, reading it raises `Conflict`.
     """
 
     def __init__(self, remote: Remote) -> None:

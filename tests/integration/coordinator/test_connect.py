@@ -146,8 +146,6 @@ def test_connected_for_asyncio(kv):
         assert [pair async for pair in aio.items()] == [(b"n", b"21")]
         async with aio.lock("nightly") as lock:
             assert lock.token
-        with pytest.raises(InvalidArgument, match="member"):
-            await anext(aio.watch())
 
     asyncio.run(use())
 

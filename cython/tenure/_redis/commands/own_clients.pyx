@@ -9,11 +9,15 @@ a lock. What it takes for a client that has gone meanwhile, its member gives bac
         footprint: as a transaction's request without its writes (_store/transaction.pxd); end "": there is none; order: + or -
         -> keys and values, that of a collection nil; then the version of the state, how many keys there are in this part of it,
            with those that have ended, and the next key or nil. `most` 0: the version, and how many there are in all
+    TENURE.CHANGES version number first end
+        -> version, number, key and value (nil: deleted) of the next committed changes after this place; then the place from
+           which to continue, and whether there may be more already. The leader answers from its journal, without waiting
     TENURE.CALL request, TENURE.TAKE request -> the answer
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_new
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
@@ -26,18 +30,22 @@ from tenure._redis.call cimport (
     take_integer,
 )
 from tenure._redis.table cimport command_of, declare
+from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
 from tenure._store.codec cimport Reader, take_bytes, take_number
-from tenure._store.effects cimport end_of
+from tenure._store.effects cimport end_of, key_find
 from tenure._store.elements cimport TYPE_STRING, value_bytes
+from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
 from tenure._store.locks cimport LOCK_GIVE_BACK
 from tenure._store.machine cimport (
-    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, drop_ended, evaluate_in,
+    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, drop_ended, evaluate_in, journal_of,
 )
-from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, item_key
+from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
+from tenure._store.space cimport space_at
 from tenure._store.transaction cimport count_unchanged
 from tenure._store.tree cimport (
     Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare, tree_count, tree_rank,
 )
+from tenure._store.watching cimport KeyChange, Watch, watch_next, watch_release
 
 import tenure._store.locks
 import tenure._store.deduplication  # a leader understands every request of these modules
@@ -150,6 +158,77 @@ cdef void read(Call* c) noexcept nogil:
     else:
         say_bulk(c, item_key(item, BY_KEY))
     say_array_around(c, page, 2 * shown + 3)
+
+
+# ------------------------------------------------------------------------------------------------------------ watching
+
+cdef bint say_change(Call* c, const KeyChange* one) noexcept nogil:
+    """False: the key has changed again, and that change is reported instead."""
+    # relaxed: this thread stores it. Not `c.root`, which has changes that may never be committed
+    cdef const Root* committed = <const Root*>space_at(c.base, c.store.versions.shared.published.load(memory_order_relaxed))
+    cdef Key value = one.value
+    cdef const Item* item
+    if one.kind != EFFECT_DROP and one.kind != EFFECT_STRING:
+        item = key_find(c.base, committed, c.database, one.key)
+        if item == NULL or item.birth > one.version or item.type != TYPE_STRING:
+            return False
+        value = value_bytes(c.base, item)
+    say_integer(c, <int64_t>one.version)
+    say_integer(c, <int64_t>one.number)
+    say_bulk(c, one.key)
+    if one.kind == EFFECT_DROP:
+        say_nil(c)
+    else:
+        say_bulk(c, value)
+    return True
+
+
+cdef void say_changes(Call* c, Watch* w) noexcept nogil:
+    cdef size_t begin = c.reply.size, i
+    cdef uint64_t shown = 0, read_bytes = 0
+    cdef JournalCode code = JOURNAL_READ
+    while code == JOURNAL_READ and read_bytes + c.reply.size - begin <= PAGE_BYTES:
+        code = watch_next(w)
+        read_bytes += w.record.size
+        for i in range(w.found.size):
+            shown += say_change(c, &w.found.data[i])
+            if c.reply.size - begin > PAGE_BYTES:
+                w.version = w.found.data[i].version
+                w.number = w.found.data[i].number
+                break
+    if code == JOURNAL_NO_MEMORY:
+        c.lost = True
+    elif code == JOURNAL_GONE:
+        c.reply.size = begin
+        say_error(c, b"COMPACTED the changes after this place are no longer kept")
+    else:
+        say_integer(c, <int64_t>w.version)
+        say_integer(c, <int64_t>w.number)
+        say_integer(c, code == JOURNAL_READ)
+        say_array_around(c, begin, 4 * shown + 3)
+
+
+cdef void changes(Call* c) noexcept nogil:
+    cdef int64_t version, number
+    cdef Watch w
+    if c.store == NULL:
+        c.undecided = True
+        return
+    if not take_integer(c, c.arguments[1], &version) or not take_integer(c, c.arguments[2], &number):
+        return
+    memset(&w, 0, sizeof(w))
+    w.journal = journal_of(c.store)
+    if version < 0 or number < 0 or w.journal == NULL:
+        say_error(c, b"ERR not a place in the journal")
+        return
+    w.database = c.database
+    w.version = <uint64_t>version
+    w.number = <uint64_t>number
+    w.first = c.arguments[3]
+    if c.arguments[4].size:
+        w.end = c.arguments[4]
+    say_changes(c, &w)
+    watch_release(&w)
 
 
 # ------------------------------------------------------------------------------------------------------------ requests
@@ -268,6 +347,8 @@ cdef void withdraw(Forwarder* f, Blob* withdrawal) noexcept nogil:
 declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
         b"7.0.0",
         b"A request of tenure's own clients.")
+declare(b"tenure.changes", changes, 5, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
+        b"7.0.0", b"Changes of keys, for tenure's own clients.")
 declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Keys in order, for tenure's own clients.")
 declare(b"tenure.take", take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",

@@ -26,17 +26,16 @@ from tenure.coordinator.sharing.link import POLL_S, links_of_process
 from tenure.coordinator.sharing.messages import receive, send
 from tenure.engine.outcome import OK, Call, Code, Outcomes, given_up, is_transient, timed_out
 from tenure.engine.protocol import ProposalResult
-from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
+from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Sequence
+    from collections.abc import Sequence
 
     from tenure.coordinator.arguments import MemberArguments
     from tenure.coordinator.backend import HeldState
     from tenure.coordinator.sharing.attachment import Attachment
     from tenure.coordinator.sharing.directory import SharedDirectory
     from tenure.coordinator.sharing.link import Link
-    from tenure.coordinator.watching import Change, Place
 
 __all__ = ["SocketBackend"]
 
@@ -145,14 +144,6 @@ class SocketBackend(CommandReads):
         """See `Backend`. Each read of the state blocks the event loop for a round trip."""
         await self.fence_for_asyncio(timeout_s)
         return self.hold(timeout_s, database)
-
-    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
-        """Refused: the journal is in the member's memory."""
-        raise InvalidArgument("watching needs the member's memory", field="watch")
-
-    def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
-        """See `changes`."""
-        raise InvalidArgument("watching needs the member's memory", field="watch")
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 

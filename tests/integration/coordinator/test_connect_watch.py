@@ -1,0 +1,88 @@
+"""A watcher of `tenure.connect` reports the same changes as one in a member's process."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import islice, pairwise
+
+import pytest
+
+import tenure
+from tenure.errors import Closed, Compacted, InvalidArgument
+from tenure.testing import Cluster
+
+
+@pytest.fixture
+def member(tmp_path):
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store:
+        yield store
+
+
+@pytest.fixture
+def client(member):
+    with tenure.connect(member.engine.redis_address) as connected:
+        yield connected
+
+
+def command(client, text):
+    return client._remote.ask(text.encode().split(), None)
+
+
+def test_both_kinds_of_watcher_agree_and_continue_after_every_change(member, client):
+    member.set_many({"k:grown": b"a", "k:old": b"moved"})
+    watching = client.watch("k:")
+    member.set_many({"k:a": b"1", "other": b"2", "k:b": b"3"})
+    member.delete("k:a")
+    member.append("k:grown", b"b")
+    command(client, "RENAME k:old k:new")
+    member["k:last"] = b""
+    seen = list(islice(watching, 7))
+    assert [change[:2] for change in seen] == [
+        (b"k:a", b"1"), (b"k:b", b"3"), (b"k:a", None), (b"k:grown", b"ab"), (b"k:old", None), (b"k:new", b"moved"),
+        (b"k:last", b""),
+    ]  # fmt: skip
+    for before, expected in pairwise(seen):
+        assert next(member.watch("k:", after=before.place)) == next(client.watch("k:", after=before.place)) == expected
+    client.close()
+    with pytest.raises(Closed):
+        next(watching)
+
+
+def test_large_writes_come_in_pages_and_old_ones_are_compacted(member, client):
+    begin = member.snapshot().version
+    watching = client.watch()
+    for turn in range(4):  # more than the journal holds
+        pairs = {b"%02d" % number: bytes([turn]) * 50_000 for number in range(30)}
+        member.set_many(pairs)
+        assert [change[:2] for change in islice(watching, 30)] == list(pairs.items())
+    with pytest.raises(Compacted):
+        next(client.watch(after=begin))
+    with pytest.raises(InvalidArgument):
+        next(client.watch(after=-1))
+    command(client, "FLUSHDB")
+    with pytest.raises(Compacted):
+        next(watching)
+
+
+def test_a_watcher_for_asyncio_begins_at_the_newest_state(member, client):
+    async def first_change():
+        member["n"] = b"0"
+        waiting = asyncio.ensure_future(anext(client.aio.watch()))
+        while not waiting.done():
+            await member.aio.increment("n")
+        return waiting.result()
+
+    assert int(asyncio.run(first_change()).value) > 0
+
+
+def test_a_watcher_continues_on_another_member():
+    with Cluster(3, redis=True) as cluster:
+        addresses = [store.engine.redis_address for store in (cluster.leader, *cluster.followers)]
+        with tenure.connect(addresses, timeout=30) as client:
+            watching = client.watch()
+            client.increment("n")
+            assert next(watching).value == b"1"
+            client.increment("n")
+            cluster.stop(cluster.wait_for_leader())
+            client.increment("n")
+            assert [change.value for change in islice(watching, 2)] == [b"2", b"3"]

@@ -1,0 +1,77 @@
+"""`tenure.connect` in an installation that has only the Python files."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+import tenure
+from tenure.coordinator import encoding, portable
+
+CLIENT = """
+import asyncio, concurrent.futures.thread, os, secrets, socket, sys, time
+del time.CLOCK_BOOTTIME, socket.TCP_KEEPIDLE, os.register_at_fork  # other systems lack them
+import tenure
+
+with tenure.connect(sys.argv[1]) as store:
+    watching = store.watch()
+    store.set("a", b"1", ex=1000)
+    assert next(watching)[:2] == (b"a", b"1")
+    assert not store.set_if_absent("a", b"2")
+    assert store.get_many(["a", "b"]) == [b"1", None] and store.ttl("a") > 900
+    with store.lock("job") as lock, store.transaction() as transaction:
+        assert lock.token and list(transaction.items()) == [(b"a", b"1")]
+        transaction["b"] = transaction["a"] + b"x"
+    assert asyncio.run(store.aio.increment("a")) == 2
+    assert asyncio.run(store.aio.get("a")) == store["a"] == b"2"
+    try:
+        store.increment("b")
+    except tenure.errors.InvalidArgument as error:
+        print(error.details["reason"])
+tenure.open("data")
+"""
+
+
+@pytest.mark.uninstrumented
+def test_a_client_works_and_open_says_how_to_get_a_member(tmp_path):
+    ignored = shutil.ignore_patterns("*.so", "__pycache__")
+    shutil.copytree(Path(tenure.__file__).parent, tmp_path / "tenure", ignore=ignored)
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+        command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address]
+        ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert ran.stdout == "not_an_integer\n", ran.stderr
+        assert "ImportError: this installation of tenure has no compiled core" in ran.stderr
+        assert member["b"] == b"1x"
+
+
+WORD = st.binary(max_size=200)
+NUMBER = st.integers(0, (1 << 64) - 1)
+
+
+@settings(deadline=None, max_examples=40)
+@given(
+    number=NUMBER,
+    keys=st.dictionaries(WORD, st.booleans(), max_size=3),
+    ranges=st.lists(st.tuples(WORD, st.none() | WORD, NUMBER), max_size=3),
+    writes=st.dictionaries(WORD, st.none() | st.tuples(WORD, NUMBER), max_size=3),
+)
+def test_both_encodings_agree(number, keys, ranges, writes):
+    def results(codec):
+        locks, transaction = codec.locks, codec.transaction
+        return (
+            codec.encode(keys),
+            codec.decode(b"*4\r\n:-%d\r\n$2\r\n\r\n\r\n_\r\n*1\r\n+OK\r\n" % number),
+            transaction.encode(0, number, keys, ranges, writes),
+            transaction.decode(portable.pack(1, number)),
+            (transaction.DONE, transaction.CHANGED, transaction.FULL, locks.KEEP, locks.GIVE_BACK),
+            locks.encode(locks.TAKE, b"".join(keys), number, 300, locks.FOR_EVER_MS),
+            locks.decode(portable.pack(number)),
+        )
+
+    assert results(portable) == results(encoding)
