@@ -17,7 +17,7 @@ from tests.integration.sharing.workers import OPEN, until
 from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.sharing import channels, messages, socket_backend
+from tenure.coordinator.sharing import attachment, channels, messages, socket_backend
 from tenure.engine import State
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
 
@@ -173,6 +173,7 @@ children = []
 for _ in range(3):
     children.append(os.fork())
     if children[-1] == 0:
+        os.closerange(3, 1000)  # as a daemon does
         counts = {store.increment("n") for _ in range(30)} | {asyncio.run(store.aio.increment("n"))}
         store.close()
         os._exit(len(counts))
@@ -181,6 +182,17 @@ for _ in range(3):
     assert statuses == [31] * 3
     assert holder.do("store.increment('n')") == 95
     assert store.holder_pid == holder.pid
+
+
+def test_a10_the_socket_alone_serves_every_kind_of_read(directory, monkeypatch):
+    monkeypatch.setattr(attachment, "map_store", lambda *arguments: None)
+    with tenure.open(directory, shared=True) as store:
+        watching = store.watch()
+        store.run(add_one)
+        asyncio.run(store.aio.run(add_one))
+        assert [next(watching).value, next(watching).value] == [b"1", b"2"]
+        assert (list(store.items()), store.get_many(["n"]), store.ttl("n")) == ([(b"n", b"2")], [b"2"], math.inf)
+        assert asyncio.run(store.aio.get("n")) == b"2"
 
 
 def test_attaching_again_and_again_leaves_no_descriptors(holder, directory):

@@ -38,7 +38,6 @@ class Attachment:
     Attributes:
         welcome: what the holder said about itself and the member.
         mapped: whether this process can read the member's memory.
-        ended: whether it is of no more use.
     """
 
     def __init__(self, connection: socket.socket) -> None:
@@ -54,7 +53,6 @@ class Attachment:
                 "stop all processes that share the directory, and start them with one version"
             )
         self.welcome: dict[str, Any] = welcome
-        self.ended = False
         self._reader = map_store(welcome, descriptors[1:], asked_ns)
         self.mapped = self._reader is not None
         self._cells: WeakSet[ReaderCell] = WeakSet()
@@ -84,7 +82,6 @@ class Attachment:
     def end(self) -> None:
         """Wake all callers. The holder's forked children may keep its ends of the channels open."""
         with self._lock:
-            self.ended = True
             self._reader = None
             for cell in self._cells:
                 cell.reader = None

@@ -31,18 +31,23 @@ class SharedDirectory:
         identity: its device and inode.
     """
 
-    def __init__(self, path: str | os.PathLike[str]) -> None:
+    def __init__(self, path: str | os.PathLike[str], identity: tuple[int, int] | None = None) -> None:
+        """Open it, or make it. A forked child passes the `identity` that its parent has found."""
         self.path = Path(os.path.realpath(path))
         try:
-            if not self.path.exists():
+            if identity is None and not self.path.exists():
                 make_parents(self.path)
                 self.path.mkdir(0o700, exist_ok=True)
                 sync_directory(self.path.parent)
-            self._handle = Descriptor(os.open(self.path, os.O_PATH | os.O_DIRECTORY))
+            self._handle = open_directory(self.path, identity)
         except OSError as error:
             raise self.unusable(error) from error
         self.identity = identity_of(self._handle)
         self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # a socket's path ends at 108 bytes
+
+    def reopened(self) -> SharedDirectory:
+        """Return the same directory for a forked child, which has closed its parent's descriptor."""
+        return SharedDirectory(self.path, self.identity)
 
     def unusable(self, error: OSError) -> StorageError:
         """Return the error to raise for a failed system call."""
@@ -52,9 +57,7 @@ class SharedDirectory:
 
     def claim(self) -> Descriptor | None:
         """Take the claim, unless another process has it. It lasts until all copies of the result are closed."""
-        claim = private(lambda: Descriptor(os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)))
-        if identity_of(claim) != self.identity:  # a takeover must not continue with other data
-            raise OSError(errno.ESTALE, "the directory was replaced while the store was open")
+        claim = open_directory(self.path, self.identity)
         try:
             fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -86,6 +89,13 @@ class SharedDirectory:
         """Remove the socket's file, if possible."""
         with contextlib.suppress(OSError):
             self._socket.unlink()
+
+
+def open_directory(path: Path, identity: tuple[int, int] | None) -> Descriptor:
+    opened = private(lambda: Descriptor(os.open(path, os.O_RDONLY | os.O_DIRECTORY)))
+    if identity not in (None, identity_of(opened)):  # an open store must not continue with other data
+        raise OSError(errno.ESTALE, "the directory was replaced while the store was open")
+    return opened
 
 
 def identity_of(directory: Descriptor) -> tuple[int, int]:

@@ -8,6 +8,7 @@ even if no call is waiting, since the group needs its member. All stores of one 
 from __future__ import annotations
 
 import atexit
+import contextlib
 import logging
 import os
 import socket
@@ -62,6 +63,7 @@ class Link:
         self.closed = False
         self.users = 0
         self._arguments = arguments
+        self._wants_keeper = bool(welcome)
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
         self._how_to_close: dict[str, Any] = {}
@@ -79,6 +81,7 @@ class Link:
                 time.sleep(POLL_S)
                 continue
             self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
+            self._wants_keeper = True
             attachment.follow()
             self._release()  # before the channels end, so that accepted writes get their replies
             self.attachment = None
@@ -100,10 +103,10 @@ class Link:
         if (claim := self.directory.claim()) is None:
             return None
         arguments = self.welcome.get("arguments", self._arguments)
-        attachment = self._start_keeper(claim, arguments) if self.welcome else None
-        if attachment is not None or self.closed:
-            claim.close()
-            return attachment
+        if self._wants_keeper:
+            self._wants_keeper = False
+            with contextlib.closing(claim):  # if the keeper fails, the claim is free only once it has gone
+                return self._start_keeper(claim, arguments)
         self.opening = True
         try:
             self._holder = Holder(self.directory, claim, arguments)
@@ -112,8 +115,6 @@ class Link:
         return None
 
     def _start_keeper(self, claim: Descriptor, arguments: Mapping[str, Any]) -> Attachment | None:
-        if self.trouble is not None:  # it would fail in the same way
-            return None
         try:
             attachment = self._attach(start_keeper(self.directory, claim, arguments))
         except OSError as error:
@@ -122,7 +123,9 @@ class Link:
             if attachment is not None or self.closed:
                 return attachment
             reason = "it has ended"
-        logger.warning("this process takes over %s, since no keeper could be started: %s", self.directory.path, reason)
+        logger.warning(
+            "no keeper could be started for %s, so a worker will hold the member: %s", self.directory.path, reason
+        )
         return None
 
     def _attach(self, connection: socket.socket) -> Attachment | None:

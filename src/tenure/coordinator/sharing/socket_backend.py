@@ -76,7 +76,7 @@ class SocketBackend(CommandReads):
             links = links_of_process()
             with links.lock:
                 if self._link.pid != links.pid:
-                    self._link = links.acquire(self._link.directory, {}, self._link.welcome)
+                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome)
         return self._link
 
     def attachment(self, timeout_s: float | None) -> Attachment:
