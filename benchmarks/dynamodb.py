@@ -50,6 +50,12 @@ request = function()
 end
 """
 KEY = '{"p":{"S":"kKEY"}}'
+TABLE = {
+    "TableName": "things",
+    "KeySchema": [{"AttributeName": "p", "KeyType": "HASH"}],
+    "AttributeDefinitions": [{"AttributeName": "p", "AttributeType": "S"}],
+    "BillingMode": "PAY_PER_REQUEST",
+}
 LOADS = {
     "GetItem": {"TableName": "things", "Key": "KEY_", "ConsistentRead": True},
     "GetItem, eventually": {"TableName": "things", "Key": "KEY_"},
@@ -159,7 +165,7 @@ def moto() -> Iterator[Peer | None]:
 
 
 @contextlib.contextmanager
-def members(directory: Path) -> Iterator[Peer]:
+def members(directory: Path, *options: str) -> Iterator[Peer]:
     """Three members on this machine; the leader's port."""
     ids = (1, 2, 3)
     free = free_ports(9)
@@ -169,7 +175,7 @@ def members(directory: Path) -> Iterator[Peer]:
             process = subprocess.Popen(
                 [
                     *(sys.executable, "-m", "tenure.cli", "serve", "--id", str(id), "--cluster", "bench"),
-                    *("--directory", str(directory / str(id)), "--dynamodb", f"127.0.0.1:{ports[id]}"),
+                    *("--directory", str(directory / str(id)), "--dynamodb", f"127.0.0.1:{ports[id]}", *options),
                     *(
                         part
                         for one in ids
@@ -201,14 +207,7 @@ def leader(admins: dict[int, int]) -> int:
 
 def fill(port: int, items: int) -> None:
     """The table that is asked for."""
-    call(
-        port,
-        "CreateTable",
-        TableName="things",
-        KeySchema=[{"AttributeName": "p", "KeyType": "HASH"}],
-        AttributeDefinitions=[{"AttributeName": "p", "AttributeType": "S"}],
-        BillingMode="PAY_PER_REQUEST",
-    )
+    call(port, "CreateTable", **TABLE)
     for first in range(0, items, 25):
         batch = [{"PutRequest": {"Item": item(number)}} for number in range(first, min(first + 25, items))]
         call(port, "BatchWriteItem", RequestItems={"things": batch})
@@ -221,6 +220,11 @@ def ask(port: int, name: str, items: int, seconds: int, directory: Path) -> Figu
     connections = 1 if name.endswith("one client") else CONNECTIONS
     script = directory / "load.lua"
     script.write_text(SCRIPT % {"operation": name.partition(",")[0], "body": body, "keys": items})
+    return run_wrk(port, script, connections, seconds)
+
+
+def run_wrk(port: int, script: Path, connections: int, seconds: int) -> Figure:
+    """Send the requests of a script. Every answer must be a success."""
     done = subprocess.run(
         [
             *(
