@@ -90,7 +90,7 @@ demo:
 		TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable '.[cli]' && \
 		touch $(VENV)/demo; }
 	@echo 'compiling the core: a few minutes the first time'
-	TENURE_ONLY=_core,_dynamodb,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
+	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
 	$(BIN)/tenure demo $(DEMO_ARGS)
 
 # A minute; what it finds also lands under build/bench.
@@ -103,13 +103,17 @@ lint: build
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports
 	$(BIN)/python tests/circles.py
-	+$(MAKE) --no-print-directory --jobs=2 --output-sync lint-cython lint-types lint-stubs
+	+$(MAKE) --no-print-directory --jobs=2 --output-sync lint-cython lint-layout lint-types lint-stubs
 
 # The slow ones, which `lint` runs beside each other.
-.PHONY: lint-cython lint-types lint-stubs
-lint-cython: export PATH := $(abspath $(BIN)):$(PATH) # it starts pycodestyle
+.PHONY: lint-cython lint-layout lint-types lint-stubs
+# cython-lint would start pycodestyle once for each file. These are the checks that it leaves out, since Cython's syntax trips
+# them, and those against columns of fields and comments. Nothing formats these files, so lines may exceed 120 a little.
+NOT_FOR_CYTHON := E121,E123,E126,E133,E203,E211,E221,E225,E226,E227,E241,E242,E251,E261,E262,E271,E272,E275,E4,E704,E9,W5
 lint-cython:
-	$(BIN)/cython-lint cython
+	$(BIN)/cython-lint --no-pycodestyle cython
+lint-layout:
+	$(BIN)/pycodestyle --filename='*.pyx,*.pxd' --max-line-length=128 --ignore=$(NOT_FOR_CYTHON) cython
 lint-types:
 	$(BIN)/mypy
 lint-stubs:
