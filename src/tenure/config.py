@@ -52,6 +52,17 @@ def refuse(field: str, why: str) -> InvalidArgument:
     return InvalidArgument(f"{field}: {why}", field=field)
 
 
+def check_seconds(field: str, given: Any) -> None:
+    """Refuse an argument that is not a number of seconds, and say how to make it one."""
+    try:
+        if not math.isnan(given):
+            return
+    except (TypeError, OverflowError):
+        pass
+    remedy = ": call its .total_seconds()" if hasattr(given, "total_seconds") else ""
+    raise refuse(field, f"{given!r} is not a number of seconds{remedy}")
+
+
 def check_listen_address(
     address: str, *, insecure: bool, lacking: Sequence[str] = ("protection from strangers",)
 ) -> None:

@@ -15,7 +15,7 @@ from tenure._store.keyspace_events cimport (
 from tenure._store.node cimport Key
 
 cdef enum:
-    OTHER_NAMES = 33
+    OTHER_NAMES = 34
 
 cdef const char* other_names[2 * OTHER_NAMES]       # pairs of a command and its event, where they differ; "": it has none
 other_names[:] = [
@@ -26,7 +26,7 @@ other_names[:] = [
     b"pfmerge", b"pfadd", b"georadius", b"georadiusstore", b"georadiusbymember", b"georadiusstore",
     b"xgroup|create", b"xgroup-create", b"xgroup|setid", b"xgroup-setid", b"xgroup|destroy", b"xgroup-destroy",
     b"xgroup|delconsumer", b"xgroup-delconsumer", b"xgroup|createconsumer", b"", b"xreadgroup", b"", b"xack", b"",
-    b"xclaim", b"", b"xautoclaim", b"",
+    b"xclaim", b"", b"xautoclaim", b"", b"tenure.count", b"incrby",
 ]
 
 

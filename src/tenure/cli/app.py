@@ -8,6 +8,7 @@ from __future__ import annotations
 import importlib
 
 import click
+from click.shell_completion import CompletionItem
 
 from tenure import __version__
 
@@ -18,6 +19,11 @@ COMMANDS = {
     "demo": ("tenure.cli.demo:demo", "Run a cluster of three members here and watch it work."),
     "serve": ("tenure.cli.serve:serve", "Run one member of a cluster."),
     "status": ("tenure.cli.status:status", "Show the state of running members."),
+    "get": ("tenure.cli.keys:get", "Print the value of a key."),
+    "set": ("tenure.cli.keys:set_", "Set the value of a key."),
+    "keys": ("tenure.cli.keys:keys", "List keys."),
+    "watch": ("tenure.cli.keys:watch", "Print changes of keys as they happen."),
+    "locks": ("tenure.cli.keys:locks", "List the locks that are held."),
     "members": ("tenure.cli.members:members", "List, add, replace and remove members of a running cluster."),
     "transfer-leader": ("tenure.cli.leadership:transfer_leader", "Hand leadership to another member."),
     "snapshot": ("tenure.cli.leadership:snapshot", "Tell a running member to take a snapshot now."),
@@ -52,6 +58,11 @@ class Subcommands(click.Group):
         command = getattr(importlib.import_module(module), attribute)
         assert isinstance(command, click.Command)
         return command
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        """Complete a name without importing every subcommand, which would delay each press of Tab."""
+        names = [CompletionItem(name, help=text) for name, (_, text) in COMMANDS.items() if name.startswith(incomplete)]
+        return [*names, *click.Command.shell_complete(self, ctx, incomplete)]
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """The list in the help text, without importing anything."""

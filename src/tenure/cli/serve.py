@@ -70,6 +70,7 @@ def credential_files(command: Decorated) -> Decorated:
 
 @click.command("serve")
 @click.argument("file", required=False, type=click.Path(dir_okay=False, path_type=Path))
+@click.option("--check", is_flag=True, help="Only check the settings: of the member with --id, or of all members.")
 @click.option("--id", "member_id", type=click.IntRange(1), help="The id of the member to run.")
 @click.option("--cluster", help="The cluster's name, the same for all members, or its UUID.")
 @click.option("--directory", type=click.Path(file_okay=False), help="Where this member keeps its data.")
@@ -143,6 +144,7 @@ def credential_files(command: Decorated) -> Decorated:
 )
 def serve(
     file: Path | None,
+    check: bool,
     member_id: int | None,
     cluster: str | None,
     directory: str | None,
@@ -171,9 +173,12 @@ def serve(
     With --join, the member joins a running cluster: --id, --peer and --directory are all it needs.
     """
     from tenure.cli.admin_options import read_token
+    from tenure.cli.check_settings import checked_members
     from tenure.cli.join import joining_settings
     from tenure.cli.settings import load, member_flag, parse_settings
 
+    if check and join:
+        raise click.UsageError("--check cannot be combined with --join, which gets its settings from the cluster")
     logging.basicConfig(
         level=logging.DEBUG if log_level == "debug" else logging.INFO,  # role changes are recorded at every level
         stream=sys.stderr,
@@ -204,6 +209,10 @@ def serve(
             "files": files,
             "overrides": dict(pair(text) for text in overrides),
         }
+        if check:
+            for settings in checked_members(table, flags):
+                click.echo(f"member {settings.member_id} of {settings.cluster}: the settings are valid")
+            return
         invitation = None
         if join:
             settings, invitation = joining_settings(join, table, **flags)

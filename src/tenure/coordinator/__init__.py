@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     from tenure.coordinator.coordinator import Coordinator
     from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
     from tenure.coordinator.locks import AsyncLock, Lock
+    from tenure.coordinator.services.limits import Decision
+    from tenure.coordinator.services.schedules import LastRun, Run, Schedule
     from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
     from tenure.coordinator.snapshots import Snapshot
     from tenure.coordinator.transactions import Transaction
@@ -20,9 +22,13 @@ __all__ = [
     "AsyncLock",
     "Change",
     "Coordinator",
+    "Decision",
     "KeyValue",
     "KeyValueMachine",
+    "LastRun",
     "Lock",
+    "Run",
+    "Schedule",
     "ShardedCoordinator",
     "ShardedKeyValue",
     "Snapshot",
@@ -34,8 +40,12 @@ MODULE_OF = {
     "AsyncLock": "locks",
     "Change": "watching",
     "Coordinator": "coordinator",
+    "Decision": "services.limits",
     "KeyValue": "keyvalue",
+    "LastRun": "services.schedules",
     "Lock": "locks",
+    "Run": "services.schedules",
+    "Schedule": "services.schedules",
     "ShardedCoordinator": "sharded",
     "ShardedKeyValue": "sharded",
     "Snapshot": "snapshots",

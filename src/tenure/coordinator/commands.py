@@ -10,6 +10,7 @@ import math
 import re
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from tenure.config import check_seconds
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import ReplyError, decode, encode, transaction
 from tenure.errors import Compacted, Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
@@ -23,6 +24,7 @@ Key: TypeAlias = "bytes | str"
 Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
 
 INT64_MAX = (1 << 63) - 1
+REQUIRED: Any = object()  # the default of `pop` when the caller gives none
 
 
 def number(value: int) -> bytes:
@@ -68,6 +70,19 @@ def delete(keys: tuple[Key, ...]) -> bytes:
 def increment(key: Key, delta: int) -> bytes:
     """Add to a number."""
     return encode((b"INCRBY", key_bytes(key), number(checked_delta(delta))))
+
+
+def count(counters: Iterable[tuple[Key, int, int]]) -> bytes:
+    """Add to several numbers. Each comes as its key, the amount, and the TTL in milliseconds if it has none yet."""
+    words = [b"TENURE.COUNT"]
+    for key, delta, first_ttl_ms in counters:
+        words += (key_bytes(key), b"%d" % checked_delta(delta), b"%d" % first_ttl_ms)
+    return encode(words)
+
+
+def pop(key: Key) -> bytes:
+    """Delete a key and return its value."""
+    return encode((b"GETDEL", key_bytes(key)))
 
 
 def append(key: Key, value: bytes) -> bytes:
@@ -118,6 +133,20 @@ def outcome(result: ProposalResult) -> Any:
         raise refusal(str(error)) from error
 
 
+def counted(answer: Any) -> tuple[int, int]:
+    """One element of the answer to `count`: the sum, and the milliseconds until the key expires."""
+    if isinstance(answer, ReplyError):
+        raise refusal(str(answer))
+    return answer[0], answer[1]
+
+
+def or_default(key: Key, value: bytes | None, default: Any) -> Any:
+    """What `pop` returns for the value that it found."""
+    if value is None and default is REQUIRED:
+        raise KeyError(key)
+    return default if value is None else value
+
+
 def refusal(reply: str) -> TenureError:
     """The error for a reply that is one."""
     if reply.startswith("CHANGED"):
@@ -142,7 +171,10 @@ def refusal(reply: str) -> TenureError:
     return InvalidArgument(f"the store refused the command: {reply}", reason=reply.partition(" ")[0].lower())
 
 
+OLDER_MEMBER = "a member runs an older release that does not know this call: upgrade all members first"
 REFUSALS = (
+    ("ERR unknown command 'TENURE.", "older_member", OLDER_MEMBER),
+    ("ERR not a request that clients may make", "older_member", OLDER_MEMBER),
     ("WRONGTYPE", "wrong_type", "the value is a collection, made by a Redis client"),
     ("ERR value is not an integer", "not_an_integer", "the value is not a number of 64 bits"),
     ("ERR increment or decrement would overflow", "overflow", "the sum does not fit into 64 bits"),
@@ -195,7 +227,10 @@ def as_bytes(field: str, given: object, wanted: str) -> bytes:
 
 def deadline_of(timeout: float | None) -> float | None:
     """The instant at which a time limit ends."""
-    return None if timeout is None else now_s() + timeout
+    if timeout is None:
+        return None
+    check_seconds("timeout", timeout)
+    return now_s() + timeout
 
 
 def left_of(deadline: float | None) -> float | None:
@@ -203,17 +238,23 @@ def left_of(deadline: float | None) -> float | None:
     return None if deadline is None else deadline - now_s()
 
 
+def duration_ms(field: str, given: float) -> int:
+    """A positive number of seconds, in milliseconds."""
+    check_seconds(field, given)
+    if not 0 < given * 1000 < INT64_MAX // 2:
+        raise InvalidArgument(f"{field}: expected more than 0 seconds and less than 2**62 ms, not {given}", field=field)
+    return math.ceil(given * 1000)
+
+
 def ttl_ms(ex: float | None, px: int | None) -> int:
-    """A life of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
+    """A TTL of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
     if (ex is None) == (px is None):
         raise InvalidArgument("give a TTL either in seconds (ex) or in milliseconds (px)", field="ex")
-    field = "px" if ex is None else "ex"
-    life: object = px
     if ex is not None:
-        life = math.ceil(ex * 1000) if math.isfinite(ex) else None
-    if isinstance(life, bool) or not isinstance(life, int) or not 0 < life < INT64_MAX // 2:
-        raise InvalidArgument(f"{field}: a TTL must be a positive number whose expiry fits into 64 bits", field=field)
-    return life
+        return duration_ms("ex", ex)
+    if isinstance(px, bool) or not isinstance(px, int) or not 0 < px < INT64_MAX // 2:
+        raise InvalidArgument(f"px: expected whole milliseconds, above 0 and below 2**62, not {px!r}", field="px")
+    return px
 
 
 def seconds(left_ms: int | None) -> float | None:

@@ -12,13 +12,15 @@ clocks do. In the last moment of a life the leader is asked.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure.coordinator import commands
-from tenure.coordinator.commands import key_bytes, outcome, seconds, several, whole
+from tenure.coordinator.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, ttl_ms, whole
 from tenure.coordinator.encoding import UNDECIDED, LeaseReads
 from tenure.coordinator.instant import Instant
+from tenure.coordinator.json_values import AsyncJsonValues, JsonValues
 from tenure.coordinator.locks import AsyncLock, Lock
+from tenure.coordinator.services.calls import AsyncServiceCalls, ServiceCalls
 from tenure.coordinator.snapshots import Snapshot, span
 from tenure.coordinator.transactions import Transactions
 
@@ -45,7 +47,7 @@ NOT_PICKLED = (
 BREATH = 1000  # keys of a listing, after which other tasks run
 
 
-class KeyValue(LeaseReads):
+class KeyValue(LeaseReads, ServiceCalls):
     """Keys and values of one group. Made by `Coordinator.kv`.
 
     Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
@@ -101,6 +103,10 @@ class KeyValue(LeaseReads):
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
         return Snapshot(Instant(self._backend.hold(timeout)))
 
+    def keys(self, prefix: Key = b"", *, timeout: float | None = None) -> Iterator[bytes]:
+        """The keys of `items(prefix)`."""
+        return (key for key, _ in self.items(prefix, timeout=timeout))
+
     def items(
         self,
         prefix: Key = b"",
@@ -149,12 +155,24 @@ class KeyValue(LeaseReads):
         """Delete the keys. Returns how many existed."""
         return whole(self._run(commands.delete(keys), timeout)) if keys else 0
 
-    def increment(self, key: Key, delta: int = 1, *, timeout: float | None = None) -> int:
+    @overload
+    def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...
+    @overload
+    def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:
+        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        return or_default(key, self._run(commands.pop(key), timeout), default)
+
+    def increment(self, key: Key, delta: int = 1, *, ex: float | None = None, timeout: float | None = None) -> int:
         """Add `delta` to the number at `key`; a missing key counts as 0. Returns the sum.
+
+        With `ex`, the same write gives the key a TTL of that many seconds, unless it has one already.
 
         Raises:
             InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
         """
+        if ex is not None:
+            return commands.counted(self._run(commands.count([(key, delta, ttl_ms(ex, None))]), timeout)[0])[0]
         return whole(self._run(commands.increment(key, delta), timeout))
 
     def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
@@ -299,13 +317,18 @@ class KeyValue(LeaseReads):
         return self._backend.state_hash()
 
     @property
+    def json(self) -> JsonValues:
+        """The same keys with JSON values: `kv.json["limits"] = {"daily": 100}`."""
+        return JsonValues(self)
+
+    @property
     def aio(self) -> AsyncKeyValue:
         """The same calls for asyncio; over an engine that has `aio` itself."""
         self._backend.check_asyncio()
         return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
 
 
-class AsyncKeyValue:
+class AsyncKeyValue(AsyncServiceCalls):
     """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
 
     transactions: Transactions
@@ -315,7 +338,7 @@ class AsyncKeyValue:
         self._bind(store)
 
     def _bind(self, store: KeyValue) -> Self:
-        self._store = store
+        self._store: KeyValue = store
         self._backend = store._backend
         self.transactions = store.transactions
         return self
@@ -326,12 +349,16 @@ class AsyncKeyValue:
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    async def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:  # noqa: ASYNC109
+    @overload
+    async def get(self, key: Key, default: None = None, *, timeout: float | None = None) -> bytes | None: ...  # noqa: ASYNC109
+    @overload
+    async def get(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
+    async def get(self, key: Key, default: object = None, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
         """As `KeyValue.get`."""
-        now = self._store._get_now(key, timeout)
-        if now is not UNDECIDED:
-            return now
-        return await self._backend.get_for_asyncio(key_bytes(key), timeout)
+        value = self._store._get_now(key, timeout)
+        if value is UNDECIDED:
+            value = await self._backend.get_for_asyncio(key_bytes(key), timeout)
+        return default if value is None else value
 
     async def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:  # noqa: ASYNC109
         """As `KeyValue.get_many`."""
@@ -354,6 +381,10 @@ class AsyncKeyValue:
     async def snapshot(self, *, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
         return Snapshot(Instant(await self._backend.hold_for_asyncio(timeout)))
+
+    def keys(self, prefix: Key = b"", *, timeout: float | None = None) -> AsyncIterator[bytes]:
+        """As `KeyValue.keys`, for `async for`."""
+        return (key async for key, _ in self.items(prefix, timeout=timeout))
 
     async def items(
         self,
@@ -407,8 +438,25 @@ class AsyncKeyValue:
         """As `KeyValue.delete`."""
         return whole(await self._run(commands.delete(keys), timeout)) if keys else 0
 
-    async def increment(self, key: Key, delta: int = 1, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    @overload
+    async def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...  # noqa: ASYNC109
+    @overload
+    async def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
+    async def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
+        """As `KeyValue.pop`."""
+        return or_default(key, await self._run(commands.pop(key), timeout), default)
+
+    async def increment(
+        self,
+        key: Key,
+        delta: int = 1,
+        *,
+        ex: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> int:
         """As `KeyValue.increment`."""
+        if ex is not None:
+            return commands.counted((await self._run(commands.count([(key, delta, ttl_ms(ex, None))]), timeout))[0])[0]
         return whole(await self._run(commands.increment(key, delta), timeout))
 
     async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
@@ -473,6 +521,11 @@ class AsyncKeyValue:
     def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
         """As `KeyValue.elected`, for `async with`."""
         return AsyncLock(self._backend, ROLE + key_bytes(role), ttl, timeout)
+
+    @property
+    def json(self) -> AsyncJsonValues:
+        """As `KeyValue.json`."""
+        return AsyncJsonValues(self)
 
     async def _run(self, command: bytes, timeout_s: float | None) -> Any:
         return outcome(await self._backend.dispatch_once_for_asyncio(command, timeout_s))

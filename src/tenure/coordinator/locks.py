@@ -19,7 +19,7 @@ import threading
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
 from tenure.coordinator.clock import now_s
-from tenure.coordinator.commands import deadline_of, left_of, ttl_ms
+from tenure.coordinator.commands import deadline_of, duration_ms, left_of
 from tenure.coordinator.encoding import locks
 from tenure.coordinator.forks import PerProcess, this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
@@ -56,7 +56,7 @@ class Claim:
         self._name = name
         if len(self._name) > MOST_NAME:
             raise InvalidArgument(f"name: a lock's name has {MOST_NAME} bytes at most", field="name")
-        self._ttl_ms = ttl_ms(ttl, None)
+        self._ttl_ms = duration_ms("ttl", ttl)
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN
         self._pause_s = self._certain_s / RENEWALS

@@ -57,8 +57,11 @@ class Store(KeyValue):
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Hand leadership over, finish what was accepted, and end the member; see `NativeEngine.close`."""
-        self._endpoints.close()  # first, so that the next process to open the directory finds their ports free
-        self.coordinator.close(graceful=graceful, timeout=timeout)
+        try:
+            self._end_services(timeout if graceful else 0)
+        finally:
+            self._endpoints.close()  # first, so that the next process to open the directory finds their ports free
+            self.coordinator.close(graceful=graceful, timeout=timeout)
 
     def __enter__(self) -> Self:
         self.coordinator.check()
@@ -72,7 +75,10 @@ class Store(KeyValue):
         return self
 
     async def __aexit__(self, *exc_info: Any) -> None:
-        await self.engine.aio.close()
+        try:
+            await self._end_services_for_asyncio()
+        finally:
+            await self.engine.aio.close()
         self.close()  # what is left of the coordinator
 
     def __repr__(self) -> str:

@@ -34,9 +34,10 @@ class LeaseReads:
     def __init__(self, *lease_source: object) -> None:
         pass
 
-    def get(self, key: bytes | str, *, timeout: float | None = None) -> bytes | None:
-        """Return the value of `key`, or None."""
-        return self._get_generally(key, timeout)
+    def get(self, key: bytes | str, default: object = None, *, timeout: float | None = None) -> object:
+        """Return the value of `key`, or `default`."""
+        value = self._get_generally(key, timeout)
+        return default if value is None else value
 
     def _get_now(self, *arguments: object) -> object:
         return UNDECIDED

@@ -22,6 +22,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from tenure.config import check_seconds
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import refusal
@@ -226,6 +227,8 @@ class Remote(CommandReads):
         own = self._own.get()
         caller = own.here.caller
         begun = now_s()
+        if timeout_s is not None:
+            check_seconds("timeout", timeout_s)
         deadline = begun + (self._timeout_s if timeout_s is None else timeout_s)
         unknown = False  # once a member may have carried it out, no refusal of another one says that it never will be
         error: BaseException | None = None
@@ -365,7 +368,10 @@ class Connected(KeyValue):
 
     def close(self) -> None:
         """End the connections."""
-        self._remote.close()
+        try:
+            self._end_services()
+        finally:
+            self._remote.close()
 
     def __enter__(self) -> Self:
         self._remote.check()
@@ -378,7 +384,10 @@ class Connected(KeyValue):
         return self.__enter__()
 
     async def __aexit__(self, *exc_info: Any) -> None:
-        self.close()
+        try:
+            await self._end_services_for_asyncio()
+        finally:
+            self.close()
 
 
 class AsyncConnected(AsyncKeyValue):
@@ -445,6 +454,7 @@ def connect(
     Raises:
         InvalidArgument: an address is none.
     """
+    check_seconds("timeout", timeout)
     given = addresses.split(",") if isinstance(addresses, str) else list(addresses)
     places = [dialled("addresses", one.strip()) for one in given]
     if not places:

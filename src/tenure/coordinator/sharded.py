@@ -10,7 +10,7 @@ from __future__ import annotations
 from binascii import crc_hqx
 from heapq import merge
 from itertools import islice
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar, overload
 
 from tenure.coordinator.commands import deadline_of, key_bytes, left_of
 from tenure.coordinator.coordinator import Coordinator
@@ -136,9 +136,13 @@ class ShardedKeyValue:
         """The store of the group that owns `key`: for locks, lives, counters and transactions around it."""
         return self._coordinator.group_of(key).kv
 
-    def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:
-        """The value of `key`, None without one."""
-        return self.of(key).get(key, timeout=timeout)
+    @overload
+    def get(self, key: Key, default: None = None, *, timeout: float | None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
+    def get(self, key: Key, default: object = None, *, timeout: float | None = None) -> object:
+        """The value of `key`, or `default` if the key does not exist."""
+        return self.of(key).get(key, default, timeout=timeout)
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, timeout: float | None = None) -> None:
         """Give `key` a value, for a life of `ex` seconds or for ever."""

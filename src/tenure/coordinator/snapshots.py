@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure.coordinator.commands import key_bytes
+from tenure.coordinator.json_values import JsonSnapshot
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
     from tenure.coordinator.instant import Instant
 
 __all__ = ["Snapshot", "span"]
+
+T = TypeVar("T")
 
 LAST_BYTE = b"\xff"
 
@@ -47,9 +50,23 @@ class Snapshot:
         """Which state it is: a later one has a higher version, the same on all members."""
         return self._open().state.version
 
-    def get(self, key: Key) -> bytes | None:
-        """The value of `key`, None without one."""
-        return self._open().get(key_bytes(key))
+    @property
+    def json(self) -> JsonSnapshot[Self]:
+        """The same keys with JSON values."""
+        return JsonSnapshot(self)
+
+    @overload
+    def get(self, key: Key, default: None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: Key, default: T) -> bytes | T: ...
+    def get(self, key: Key, default: object = None) -> object:
+        """The value of `key`, or `default` if the key does not exist."""
+        value = self._open().get(key_bytes(key))
+        return default if value is None else value
+
+    def keys(self, prefix: Key = b"") -> Iterator[bytes]:
+        """The keys of `items(prefix)`."""
+        return (key for key, _ in self.items(prefix))
 
     def items(
         self,

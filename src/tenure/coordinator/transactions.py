@@ -12,13 +12,14 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
-from tenure.coordinator.commands import deadline_of, key_bytes, left_of, ttl_ms, value_bytes
+from tenure.coordinator.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure.coordinator.encoding import transaction
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.instant import Draft, Instant
+from tenure.coordinator.json_values import JsonTransaction
 from tenure.coordinator.snapshots import Snapshot
 from tenure.errors import Conflict, StoreFull, Timeout
 
@@ -75,6 +76,22 @@ class Transaction(Snapshot):
     def delete(self, key: Key) -> None:
         """Take `key` away, if it is there."""
         self._open().delete(key_bytes(key))
+
+    @overload
+    def pop(self, key: Key) -> bytes: ...
+    @overload
+    def pop(self, key: Key, default: T) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED) -> object:
+        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        value = self.get(key)
+        if value is not None:
+            self.delete(key)
+        return or_default(key, value, default)
+
+    @property
+    def json(self) -> JsonTransaction[Self]:
+        """The same keys with JSON values."""
+        return JsonTransaction(self)
 
     def __setitem__(self, key: Key, value: bytes) -> None:
         self.set(key, value)

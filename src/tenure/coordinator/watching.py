@@ -6,7 +6,9 @@ a restart.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
+
+from tenure.coordinator.json_values import from_json
 
 __all__ = ["Change", "Place"]
 
@@ -27,6 +29,11 @@ class Change(NamedTuple):
     value: bytes | None
     version: int
     number: int
+
+    @property
+    def json(self) -> Any:
+        """The new value, decoded from JSON; None if the key was deleted."""
+        return from_json(self.key, self.value)
 
     @property
     def place(self) -> tuple[int, int]:

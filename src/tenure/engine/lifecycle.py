@@ -14,15 +14,15 @@ import atexit
 import collections
 import contextlib
 import logging
-import math
 import os
 import threading
 import time
 import weakref
 from typing import TYPE_CHECKING
 
+from tenure.config import check_seconds
 from tenure.engine.greenlets import gevent_monkey, new_thread
-from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout
+from tenure.errors import Closed, ForkedProcess, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -148,8 +148,7 @@ class Lifecycle:
     def grace_s(self, timeout_s: float | None) -> float:
         """Return how long a shutdown may take before it is forced."""
         limit_s = self._shutdown_timeout_s if timeout_s is None else timeout_s
-        if math.isnan(limit_s):
-            raise InvalidArgument("timeout: is not a number", field="timeout")
+        check_seconds("timeout", limit_s)
         return min(max(0.0, limit_s), LONGEST_S)
 
     def stuck(self) -> Timeout:

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import time
 from typing import TYPE_CHECKING
 
-from tenure.config import refuse
+from tenure.config import check_seconds, refuse
 from tenure.engine.lifecycle import LAST_CALL_S
 from tenure.engine.outcome import timed_out
 from tenure.errors import Closed, NotLeader, Overloaded, ProposalRefused, Timeout
@@ -76,8 +75,7 @@ class Submissions:
         """The time limit of a call in seconds."""
         if timeout_s is None:
             return self._config.call_timeout_s
-        if math.isnan(timeout_s):
-            raise refuse("timeout", "is not a number")
+        check_seconds("timeout", timeout_s)
         return timeout_s
 
     def member(self, target: int | None) -> int:

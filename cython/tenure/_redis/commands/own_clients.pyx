@@ -13,10 +13,11 @@ a lock. What it takes for a client that has gone meanwhile, its member gives bac
         -> version, number, key and value (nil: deleted) of the next committed changes after this place; then the place from
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
     TENURE.CALL request, TENURE.TAKE request -> the answer
+    TENURE.LOCKS -> for each lock that is held: its name, its token, and the milliseconds until it expires
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.string cimport memset
+from libc.string cimport memcmp, memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_new
@@ -158,6 +159,35 @@ cdef void read(Call* c) noexcept nogil:
     else:
         say_bulk(c, item_key(item, BY_KEY))
     say_array_around(c, page, 2 * shown + 3)
+
+
+cdef void list_locks(Call* c) noexcept nogil:
+    """_store/locks.pxd describes the keys and values."""
+    cdef size_t begin = c.reply.size
+    cdef uint64_t count = 0, token = 0
+    cdef const Item* item
+    cdef Key prefix, name
+    cdef Cursor at
+    prefix.bytes = b"lock"
+    prefix.size = 4
+    cursor_seek(&at, c.base, c.root.databases[<uint32_t>OWN_DATABASE].keys, prefix)
+    item = cursor_item(&at)
+    while item != NULL:
+        name = item_key(item, BY_KEY)
+        if name.size < prefix.size or memcmp(name.bytes, prefix.bytes, prefix.size) != 0:
+            break
+        if end_of(item) > c.now_ms:
+            name.bytes += prefix.size
+            name.size -= prefix.size
+            memcpy(&token, value_bytes(c.base, item).bytes, sizeof(token))
+            say_array(c, 3)
+            say_bulk(c, name)
+            say_integer(c, <int64_t>token)
+            say_integer(c, end_of(item) - c.now_ms)
+            count += 1
+        cursor_next(&at)
+        item = cursor_item(&at)
+    say_array_around(c, begin, count)
 
 
 # ------------------------------------------------------------------------------------------------------------ watching
@@ -349,6 +379,8 @@ declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | F
         b"A request of tenure's own clients.")
 declare(b"tenure.changes", changes, 5, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
         b"7.0.0", b"Changes of keys, for tenure's own clients.")
+declare(b"tenure.locks", list_locks, 1, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+        b"The locks that are held.")
 declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Keys in order, for tenure's own clients.")
 declare(b"tenure.take", take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",

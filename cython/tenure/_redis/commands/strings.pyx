@@ -265,25 +265,52 @@ cdef void setrange(Call* c) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ numbers
 
-cdef void add(Call* c, int64_t by) noexcept nogil:
+cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) noexcept nogil:
+    """`end_ms` comes as the expiry for a key without one, and leaves as the key's. False: an error was replied, or no room."""
     cdef char text[32]
     cdef bint refused
-    cdef Item* item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
+    cdef Item* item = find_typed(c, key, TYPE_STRING, &refused)
     cdef int64_t value = 0
     cdef Key spelled
     if refused:
-        return
+        return False
     if item != NULL and not parse_integer(string_of(c, item), &value):
         say_not_an_integer(c)
-        return
+        return False
     if (by < 0 and value < INT64_MIN - by) or (by > 0 and value > INT64_MAX - by):
         say_error(c, b"ERR increment or decrement would overflow")
-        return
-    value += by
+        return False
+    total[0] = value + by
+    if item != NULL and end_of(item) != NEVER:
+        end_ms[0] = end_of(item)
     spelled.bytes = text
-    spelled.size = spell_integer(value, text)
-    if changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_of(item) if item != NULL else NEVER, spelled)):
-        say_integer(c, value)
+    spelled.size = spell_integer(total[0], text)
+    return changed(c, put_string(&c.store.head, c.database, key, end_ms[0], spelled))
+
+
+cdef void add(Call* c, int64_t by) noexcept nogil:
+    cdef int64_t total = 0, end_ms = NEVER
+    if add_to(c, c.arguments[1], by, &total, &end_ms):
+        say_integer(c, total)
+
+
+cdef void count_with_ttl(Call* c) noexcept nogil:
+    """TENURE.COUNT key amount milliseconds [...] -> for each key its sum and remaining TTL, or an error."""
+    cdef int64_t by = 0, total = 0, end_ms = NEVER
+    cdef uint32_t i
+    if c.count % 3 != 1:
+        say_wrong_arity(c)
+        return
+    say_array(c, c.count // 3)
+    for i in range(1, c.count, 3):
+        if not take_integer(c, c.arguments[i + 1], &by) or not take_end(c, EXPIRY_PX, c.arguments[i + 2], &end_ms):
+            continue
+        if add_to(c, c.arguments[i], by, &total, &end_ms):
+            say_array(c, 2)
+            say_integer(c, total)
+            say_integer(c, end_ms - c.now_ms)
+        elif c.full:
+            return
 
 
 cdef void incr(Call* c) noexcept nogil:
@@ -360,3 +387,5 @@ declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING
 declare(b"strlen", strlen_, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Returns the length of a string.")
 declare(b"substr", getrange, 4, FLAG_READ, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Returns a part of a string; GETRANGE by its old name.")
+declare(b"tenure.count", count_with_ttl, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 3, GROUP_STRING, b"7.0.0",
+        b"Adds to integers, and gives a TTL to those without one.")

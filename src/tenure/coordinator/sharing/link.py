@@ -18,6 +18,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tenure.coordinator import forks
+from tenure.coordinator.services import background
 from tenure.coordinator.sessions import Session
 from tenure.coordinator.sharing.attachment import Attachment
 from tenure.coordinator.sharing.descriptors import close_inherited, hang_up
@@ -199,6 +200,7 @@ class Links:
 
     def _close_all(self) -> None:
         if os.getpid() == self.pid:
+            background.close_all()  # in a child process, this handler can run before theirs
             for link in list(self._links.values()):
                 link.close()
 

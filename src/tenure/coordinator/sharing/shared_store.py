@@ -66,7 +66,10 @@ class SharedStore(Store):
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Stop using the store. If this process holds the member, it ends here, and other processes take over."""
-        self._backend.close(graceful=graceful, timeout=timeout)
+        try:
+            self._end_services(timeout if graceful else 0)
+        finally:
+            self._backend.close(graceful=graceful, timeout=timeout)
 
     def __enter__(self) -> Self:
         self._backend.check()

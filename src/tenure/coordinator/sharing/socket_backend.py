@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import os
 import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.local_front import CALL, FENCE
-from tenure.config import refuse
+from tenure.config import check_seconds
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import outcome
@@ -97,8 +96,8 @@ class SocketBackend(CommandReads):
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `SharedStore.close`."""
-        if timeout is not None and math.isnan(timeout):
-            raise refuse("timeout", "is not a number")
+        if timeout is not None:
+            check_seconds("timeout", timeout)
         links = links_of_process()
         with links.lock:
             was_closed, self._closed = self._closed, True
@@ -197,8 +196,9 @@ class Attempts:
         self._in_doubt = False  # an earlier attempt may have taken effect, whatever later ones are told
         self._begun = now_s()
         limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
-        if not limit_s > 0:
-            raise refuse("timeout", "is not a number") if math.isnan(limit_s) else given_up(call)
+        check_seconds("timeout", limit_s)
+        if limit_s <= 0:
+            raise given_up(call)
         if len(request) > link.welcome["max_frame_bytes"]:
             raise self._error(Code.TOO_LARGE, b"")
         self.deadline = self._begun + limit_s

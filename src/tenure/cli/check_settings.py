@@ -1,0 +1,76 @@
+"""`tenure serve --check`: finds mistakes in settings without opening a directory or a port.
+
+It may run beside the member, or on another machine. So it looks up no names, and assumes that other machines can reach
+every name except "localhost".
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING, Any
+
+from tenure.cli.settings import member_tables, parse_settings
+from tenure.engine.addresses import dialled, split
+from tenure.engine.credentials import Credentials
+from tenure.engine.native import reached
+from tenure.engine.redis_clients import MOST_IO_THREADS
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure.cli.settings import Settings
+
+__all__ = ["checked_members"]
+
+
+def checked_members(table: dict[str, Any], flags: dict[str, Any]) -> Iterator[Settings]:
+    """Yield the valid settings of the chosen member, or of each member. Raises `InvalidArgument` at a mistake."""
+    chosen = flags["member_id"] or table.get("id")
+    everyone = sorted(member_tables(table.get("members", {})) | flags["members"])
+    for id in everyone if chosen is None and everyone else [chosen]:
+        settings = parse_settings(table, **flags | {"member_id": id})
+        check_group(settings)
+        check_listeners(settings)
+        Credentials(settings.config)  # reads the secret and the certificates
+        yield settings
+
+
+def check_group(settings: Settings) -> None:
+    """Check the list of members."""
+    owners: dict[tuple[str, int], int] = {}
+    peers = {id: one.peer for id, one in settings.members.items()}
+    for id, address in reached(peers, insecure=settings.config.insecure).items():
+        if address[1] and owners.setdefault(address, id) != id:
+            raise InvalidArgument(f"members.{id}.peer: member {owners[address]} has the same address", field="members")
+    if all(one.learner for one in settings.members.values()):
+        raise InvalidArgument("members: all are learners, but a cluster needs a voter", field="members")
+
+
+def check_listeners(settings: Settings) -> None:
+    """Check that each port that other machines can reach has its credentials."""
+    own, config = settings.own, settings.config
+    if type(settings.io_threads) is not int or not 0 <= settings.io_threads <= (MOST_IO_THREADS if own.redis else 0):
+        raise InvalidArgument(f"io_threads: expected 0, or up to {MOST_IO_THREADS} with `redis`", field="io_threads")
+    if own.redis is not None and own.redis_listen is not None:
+        dialled("redis", own.redis)
+    tls = {"certificate_file": config.certificate_file}
+    listeners: list[tuple[str, str | None, dict[str, object]]] = [
+        ("peer", own.listen or own.peer, {"secret_file": config.members_are_known}),
+        ("redis", own.redis_listen or own.redis, {**tls, "redis_password_file": settings.redis_password}),
+        ("dynamodb", own.dynamodb_listen or own.dynamodb, {**tls, "dynamodb_keys_file": settings.dynamodb_keys}),
+        ("admin", own.admin_listen or own.admin, {**tls, "admin_token_file": settings.admin_token}),
+    ]
+    for name, address, needed in listeners:
+        field = f"members.{settings.member_id}.{name}"
+        missing = " and ".join(setting for setting, value in needed.items() if not value)
+        if address is not None and not is_loopback(split(field, address)[0]) and missing and not config.insecure:
+            raise InvalidArgument(f"{field}: other machines can reach {address}, so it needs {missing}", field=field)
+
+
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach `host`."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

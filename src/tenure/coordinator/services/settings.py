@@ -1,0 +1,140 @@
+"""Settings objects: a thread watches a prefix and builds a new instance of the model after each change.
+
+The thread reads the whole prefix again instead of applying single changes. So every instance shows one state of the
+store, and never half of a transaction. Callers hold a proxy that passes attribute reads on to the newest instance.
+"""
+
+from __future__ import annotations
+
+import copy
+import logging
+import threading
+import time
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from tenure.coordinator import commands, forks
+from tenure.coordinator.services.settings_models import builder_of
+from tenure.errors import Closed, Compacted, Conflict, InvalidArgument, TenureError
+
+if TYPE_CHECKING:
+    from tenure.coordinator.services.store_calls import StoreCalls
+
+__all__ = ["Feed"]
+
+logger = logging.getLogger("tenure.settings")
+
+RETRY_S = 0.05
+WARNING_INTERVAL_S = 60.0
+
+
+class Feed:
+    """Keeps an instance of a model current. Any thread.
+
+    Attributes:
+        proxy: what `store.settings` returns.
+        current: the newest valid instance.
+        process: the process whose thread updates `current`.
+    """
+
+    def __init__(self, store: StoreCalls, prefix: bytes, model: type) -> None:
+        self._store = store
+        self._prefix = prefix
+        self._build = builder_of(model)
+        self._starting = forks.PerProcess(threading.Lock)
+        self._values: dict[str, bytes] | None = None
+        self.current: Any = None
+        self.process: forks.Process | None = None
+        self.proxy = proxy_of(self)
+
+    def start(self, timeout_s: float | None = None) -> None:
+        """Read the settings and start this process's thread, unless that is done."""
+        if self.process is forks.process:
+            return
+        values, version = self._read(timeout_s)  # before the lock, so that each caller waits by its own timeout
+        with self._starting.get():
+            if self.process is not forks.process:
+                self._publish(values)
+                threading.Thread(
+                    target=self._follow, args=(version, forks.process), name="tenure-settings", daemon=True
+                ).start()
+                self.process = forks.process
+
+    def _read(self, timeout_s: float | None) -> tuple[dict[str, bytes], int]:
+        deadline, skip = commands.deadline_of(timeout_s), len(self._prefix)
+        while True:
+            try:
+                with self._store.snapshot(timeout=commands.left_of(deadline)) as state:
+                    values = {key[skip:].decode(errors="replace"): value for key, value in state.items(self._prefix)}
+                    return values, state.version
+            except Conflict:  # over a connection, a key changed between two pages
+                continue
+
+    def _publish(self, values: dict[str, bytes]) -> None:
+        if values == self._values:
+            return
+        try:
+            self.current = self._build(values)
+        except Exception as error:  # the model's own validation may raise anything
+            problem = f"the settings below {self._prefix.decode(errors='replace')!r} are invalid: {error}"
+            if self.current is None:
+                raise InvalidArgument(problem, field="model") from error
+            logger.error("%s; the last valid settings stay in use", problem)
+        self._values = values
+
+    def _reload(self) -> int:
+        values, version = self._read(None)
+        self._publish(values)
+        return version
+
+    def _follow(self, version: int, process: forks.Process) -> None:
+        interrupted, quiet_until = False, 0.0
+        while process is forks.process:  # under gevent, a thread survives a fork
+            try:
+                if interrupted:
+                    version = self._reload()
+                for change in self._store.watch(self._prefix, after=version):
+                    if process is not forks.process:
+                        return
+                    if change.version > version:
+                        version = self._reload()
+            except Compacted:
+                pass
+            except Closed:
+                return
+            except TenureError as error:
+                if time.monotonic() >= quiet_until:
+                    logger.warning("the settings below %r may be out of date: %s", self._prefix, error)
+                    quiet_until = time.monotonic() + WARNING_INTERVAL_S
+                time.sleep(RETRY_S)
+            interrupted = True
+
+
+def proxy_of(feed: Feed) -> Any:
+    """An object that stands for the newest instance. `feed` is in a closure, so no name collides with a field."""
+
+    def current() -> Any:
+        feed.start()
+        return feed.current
+
+    class Settings:
+        __slots__ = ()
+        __hash__ = None  # type: ignore[assignment]
+
+        def __getattribute__(self, name: str) -> Any:
+            if feed.process is not forks.process:
+                feed.start()
+            return getattr(feed.current, name)
+
+        def __setattr__(self, name: str, value: object) -> NoReturn:
+            raise AttributeError(f"settings are read-only: to change {name!r}, write its key with store.json")
+
+        def __copy__(self) -> Any:
+            return copy.copy(current())
+
+        def __eq__(self, other: object) -> bool:
+            return other is self or bool(current() == other)
+
+        def __repr__(self) -> str:
+            return repr(current())
+
+    return Settings()

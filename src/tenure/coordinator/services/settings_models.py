@@ -1,0 +1,152 @@
+"""Builds a dataclass or a pydantic model from the keys below a prefix, one key for each field.
+
+A value is JSON. Where that does not suit the field, it is taken as plain text, so that operators need not quote
+strings. Error messages name keys and never values, which may be secrets.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+from collections import abc
+from enum import Enum
+from functools import partial
+from types import NoneType, UnionType
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+__all__ = ["builder_of"]
+
+Converter: TypeAlias = "Callable[[Any], Any]"  # from parsed JSON to a field's type; raises ValueError
+
+COLLECTIONS = {list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Sequence: tuple}
+
+
+def builder_of(model: object) -> Callable[[Mapping[str, bytes]], Any]:
+    """A function that makes a `model` from stored values by field name. It raises ValueError if they do not fit."""
+    if isinstance(model, type) and hasattr(model, "__pydantic_validator__"):
+        from pydantic import TypeAdapter
+
+        return partial(build_pydantic, TypeAdapter(model).validate_json)
+    if isinstance(model, type) and dataclasses.is_dataclass(model):
+        converters = {name: partial(from_stored, convert) for name, convert in field_converters(model, ()).items()}
+        return partial(build_dataclass, model, converters)
+    raise InvalidArgument("model: expected a class that is a dataclass or a model of pydantic 2", field="model")
+
+
+def parsed(value: bytes) -> Any:
+    """A stored value as JSON, or else as text."""
+    try:
+        return json.loads(value)
+    except ValueError:
+        return value.decode("utf-8-sig", "replace")
+
+
+def build_pydantic(validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
+    """Validate as JSON, in which even strict models accept dates and sets."""
+    from pydantic import ValidationError
+
+    fields = {name: parsed(value) for name, value in values.items()}
+    try:
+        return validate_json(json.dumps(fields))
+    except ValidationError as error:
+        problems = error.errors()
+    for name in values.keys() & {str(one["loc"][0]) for one in problems if one["loc"]}:
+        if not isinstance(fields[name], str):
+            fields[name] = values[name].decode("utf-8-sig", "replace")
+    with contextlib.suppress(ValidationError):
+        return validate_json(json.dumps(fields))
+    raise ValueError("; ".join(": ".join([*map(str, one["loc"]), one["msg"]]) for one in problems))
+
+
+def from_stored(convert: Converter, value: bytes) -> Any:
+    """Convert a stored value. `1.10` is valid JSON, but a field for text wants those four characters."""
+    try:
+        return convert(parsed(value))
+    except ValueError:
+        with contextlib.suppress(ValueError):
+            return convert(value.decode("utf-8-sig"))
+        raise
+
+
+def build_dataclass(model: type, converters: Mapping[str, Converter], values: Any) -> Any:
+    """Unknown names are ignored: during a deployment, they belong to the next version of the model."""
+    expect(dict, values)
+    arguments = {}
+    for field in dataclasses.fields(model):
+        if field.init and field.name in values:
+            try:
+                arguments[field.name] = converters[field.name](values[field.name])
+            except ValueError as error:
+                raise ValueError(f"{field.name}: {error}") from None
+        elif field.init and field.default is field.default_factory is dataclasses.MISSING:
+            raise ValueError(f"{field.name}: it is missing and has no default")
+    return model(**arguments)
+
+
+def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converter]:
+    """The converter of each field of a dataclass that is nested in the dataclasses `outer`."""
+    try:
+        hints = get_type_hints(model)
+    except NameError as error:
+        raise InvalidArgument(f"model: cannot resolve the types of {model.__name__}: {error}", field="model") from None
+    return {one.name: converter_of(hints[one.name], (*outer, model)) for one in dataclasses.fields(model) if one.init}
+
+
+def converter_of(hint: Any, outer: tuple[type, ...]) -> Converter:
+    """The converter for a type. An unsupported type is refused now, and not when its key is first set."""
+    kind, arguments = get_origin(hint) or hint, get_args(hint)
+    if kind is Any or kind is object:
+        return lambda value: value
+    if kind in (bool, int, float, str, NoneType):
+        return partial(expect, kind)
+    if kind is Literal:
+        return partial(choose, [(one, one) for one in arguments])
+    if isinstance(kind, type) and issubclass(kind, Enum):
+        return partial(choose, [(one.value, one) for one in kind])
+    if kind in (Union, UnionType):
+        return partial(first_that_fits, [converter_of(one, outer) for one in arguments])
+    if kind in COLLECTIONS and (kind is not tuple or not arguments or arguments[1:] == (...,)):
+        item = converter_of(arguments[0] if arguments else Any, outer)
+        return lambda value: COLLECTIONS[kind](map(item, expect(list, value)))
+    if kind in (dict, abc.Mapping) and arguments[:1] in ((), (str,)):
+        item = converter_of(arguments[1] if arguments else Any, outer)
+        return lambda value: {name: item(one) for name, one in expect(dict, value).items()}
+    if isinstance(kind, type) and dataclasses.is_dataclass(kind) and kind not in outer:
+        return partial(build_dataclass, kind, field_converters(kind, outer))
+    raise InvalidArgument(
+        f"model: {outer[-1].__name__} has a field of type {hint}, which needs a pydantic model", field="model"
+    )
+
+
+def expect(kind: type, value: Any) -> Any:
+    """`value`, if it is of exactly that type. An int is also a float, but a bool is not a number."""
+    if kind is float and type(value) is int:
+        return float(value)
+    if type(value) is not kind:
+        raise ValueError(f"expected {'true or false' if kind is bool else kind.__name__}, not {type(value).__name__}")
+    return value
+
+
+def choose(choices: list[tuple[Any, Any]], value: Any) -> Any:
+    """The result that is paired with `value`."""
+    for stored, result in choices:
+        if type(stored) is type(value) and stored == value:
+            return result
+    raise ValueError(f"expected one of {[stored for stored, _ in choices]}")
+
+
+def first_that_fits(converters: list[Converter], value: Any) -> Any:
+    """Convert to a union."""
+    problems = []
+    for convert in converters:
+        try:
+            return convert(value)
+        except ValueError as error:
+            problems.append(str(error))
+    raise ValueError("; or ".join(problems))

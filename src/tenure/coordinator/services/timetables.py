@@ -1,0 +1,102 @@
+"""When a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, time, timedelta, tzinfo
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, TypeAlias
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["Timetable", "date_of", "latest_due", "timetable_of", "zone_of"]
+
+Timetable: TypeAlias = "Callable[[int], int]"  # returns the first due instant after the given one
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+MILLISECOND = timedelta(milliseconds=1)
+SHORTEST = timedelta(seconds=0.1)
+TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
+
+
+def date_of(instant: int, zone: tzinfo) -> datetime:
+    """An instant as a date in `zone`."""
+    return (EPOCH + instant * MILLISECOND).astimezone(zone)
+
+
+def instant_of(date: datetime) -> int:
+    """A date as an instant."""
+    return (date - EPOCH) // MILLISECOND
+
+
+def zone_of(tz: str | tzinfo) -> tzinfo:
+    """The time zone that the argument `tz` names."""
+    if isinstance(tz, tzinfo):
+        return tz
+    try:
+        return UTC if tz == "UTC" else ZoneInfo(tz)
+    except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
+        raise InvalidArgument(
+            f'tz: unknown time zone {tz!r}: use a name like "Europe/Berlin". '
+            "A machine without time zone data needs `pip install tzdata`",
+            field="tz",
+        ) from None
+
+
+def timetable_of(every: object, zone: tzinfo) -> Timetable:
+    """The timetable that the argument `every` describes."""
+    if isinstance(every, timedelta):
+        if every < SHORTEST:
+            raise InvalidArgument(f"every: an interval is at least {SHORTEST.total_seconds()} s", field="every")
+        step = every // MILLISECOND
+        return lambda after: (after // step + 1) * step
+    if isinstance(every, str):
+        if found := TIME_OF_DAY.fullmatch(every):
+            return partial(next_daily, time(int(found[1]), int(found[2]), int(found[3] or 0)), zone)
+        if len(every.split()) == 5:
+            next_by_cron(every, zone, 0)  # raises now, and not in the schedule's thread
+            return partial(next_by_cron, every, zone)
+    raise InvalidArgument(
+        f'every: expected a time like "03:00", a timedelta, or a cron line of five fields, not {every!r}', field="every"
+    )
+
+
+def next_daily(at: time, zone: tzinfo, after: int) -> int:
+    """Once a day, also when the clocks change: a repeated time counts the first time, and a skipped one is shifted."""
+    today = date_of(after, zone).date()
+    instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
+    return next(instant for instant in instants if instant > after)
+
+
+def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
+    """The next instant that matches a cron line."""
+    try:
+        from cronsim import CronSim, CronSimError
+    except ModuleNotFoundError:
+        raise InvalidArgument("every: cron lines need an extra: pip install 'tenure[cron]'", field="every") from None
+    try:
+        for date in CronSim(line, date_of(after, zone)):
+            if instant_of(date) > after:  # in a repeated hour, a later time of day can be an earlier instant
+                return instant_of(date)
+    except CronSimError as error:
+        raise InvalidArgument(f"every: {line!r} is not a valid cron line: {error}", field="every") from None
+    raise InvalidArgument(f"every: no date matches the cron line {line!r}", field="every")
+
+
+def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
+    """The last due instant in (`after`, `now`]. It bisects, because a long outage can miss millions of runs."""
+    due, upper = timetable(after), now
+    if due > now:
+        return None
+    while timetable(due) <= now:
+        middle = (due + upper) // 2
+        if (later := timetable(middle)) <= now:
+            due = later
+        else:
+            upper = middle
+    return due

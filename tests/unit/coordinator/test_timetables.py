@@ -1,0 +1,50 @@
+"""When schedules are due, also on the days when the clocks change."""
+
+from datetime import datetime, timedelta
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from tenure.coordinator.services.schedules import Plan
+from tenure.coordinator.services.timetables import date_of, instant_of, latest_due, timetable_of, zone_of
+
+BERLIN = zone_of("Europe/Berlin")
+
+
+def at(text):
+    return instant_of(datetime.fromisoformat(text))
+
+
+@pytest.mark.parametrize(
+    ("every", "after", "due"),
+    [
+        ("3:00", "2026-01-01T03:00+01:00", "2026-01-02T03:00+01:00"),
+        ("02:30", "2026-03-29T00:00+01:00", "2026-03-29T03:30+02:00"),
+        ("30 2 * * *", "2026-03-29T00:00+01:00", "2026-03-29T03:00+02:00"),
+        ("02:30", "2026-10-25T00:00+02:00", "2026-10-25T02:30+02:00"),
+        ("02:30", "2026-10-25T02:10+01:00", "2026-10-26T02:30+01:00"),
+        ("30 2 * * *", "2026-10-25T02:10+01:00", "2026-10-26T02:30+01:00"),
+        ("0 9 * * MON", "2026-01-01T00:00+01:00", "2026-01-05T09:00+01:00"),
+        (timedelta(minutes=15), "2026-01-01T00:07+01:00", "2026-01-01T00:15+01:00"),
+    ],
+)
+def test_the_next_run(every, after, due):
+    assert date_of(timetable_of(every, BERLIN)(at(after)), BERLIN).isoformat(timespec="minutes") == due
+
+
+@settings(deadline=None, max_examples=50)
+@given(st.sampled_from(["02:30", "30 2 * * *", "*/20 1-3 * * *", timedelta(hours=5)]), st.integers(-1000, 400_000_000))
+def test_bisection_finds_the_run_that_stepping_finds(every, elapsed):
+    timetable, after = timetable_of(every, BERLIN), at("2026-10-23T00:00Z")
+    expected = None
+    while (due := timetable(expected or after)) <= after + elapsed:
+        expected = due
+    assert latest_due(timetable, after, after + elapsed) == expected
+
+
+@pytest.mark.parametrize(("every", "grace_ms"), [("03:00", 60_000), (timedelta(seconds=1), 500)])
+def test_without_catch_up_a_late_run_is_skipped(every, grace_ms):
+    plan, due = Plan(every, "job", "UTC", catch_up=False, retry=True, ttl=10), at("2026-01-01T03:00Z")
+    assert plan.due(0, due + grace_ms) == due
+    assert plan.due(0, due + grace_ms + 1) is None
