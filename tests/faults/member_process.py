@@ -228,6 +228,10 @@ class Server:
             out = getattr(store, name)(request["key"], *arguments, timeout=timeout)
         return {"out": out.decode() if isinstance(out, bytes) else out}
 
+    def do_recent(self, request: dict) -> dict:
+        value = self.opened().get(request["key"], max_age=request["max_age"], timeout=request.get("timeout", 5.0))
+        return {"out": None if value is None else value.decode()}
+
     def do_hold(self, request: dict) -> dict:
         """See `hold`."""
         store = self.opened()
@@ -257,6 +261,9 @@ class Server:
             "counters": dict(status.counters),
             "notices": {one.code: one.message for one in getattr(status, "notices", ())},  # older builds have none
         }
+
+    def do_peers(self, request: dict) -> dict:
+        return {"connected_s": {peer.id: peer.for_s for peer in self.engine.peers() if peer.connected}}
 
     def do_campaign(self, request: dict) -> dict:
         CAMPAIGN = module_of_this_build("_host.python.host_core", "_host.core").CAMPAIGN
@@ -345,6 +352,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--directory", required=True)
     parser.add_argument("--id", type=int, required=True)
     parser.add_argument("--members", required=True, help='JSON: {"1": "127.0.0.1:7001", ...}')
+    parser.add_argument("--listen", help="where it listens for members, if not at its address in --members")
     parser.add_argument("--bootstrap", default="null", help="JSON: the voters that the group began with")
     parser.add_argument("--door", type=int, required=True, help="the socket where the tests' clients are listened for")
     parser.add_argument("--config", default="{}", help="JSON: fields of Config")
@@ -387,6 +395,7 @@ def main() -> None:
         redis=arguments.redis,
         io_threads=arguments.io_threads,
         **bootstrap,
+        **({} if arguments.listen is None else {"listen": arguments.listen}),
     )
     server = Server(engine, machine, arguments.door)
     signal.signal(signal.SIGTERM, lambda *_: server.stopping.set())

@@ -143,6 +143,11 @@ class Namespaces:
         self.route(healed, whole=True)
         self.severed -= healed
 
+    def move(self, id: int, host: str) -> None:
+        """Give the member another address on the same network. Packets for the old one are lost without an answer."""
+        lines = ["address flush dev eth0", f"address add {host}/24 dev eth0"]
+        run("ip", "-n", self.name(id), "-batch", "-", script="\n".join(lines) + "\n")
+
     def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
         """Whatever goes to this member, and what comes from it, is late and in a thin stream."""
         for place, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):

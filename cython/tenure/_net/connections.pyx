@@ -10,6 +10,7 @@ called back looks at `fd` before going on.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
+from libc.string cimport strcmp, strncmp
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport (
@@ -24,7 +25,7 @@ from tenure._net.route cimport (
 )
 from tenure._net.socket cimport (
     ECONNABORTED, EINPROGRESS, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, accept4, connect, shutdown, sockaddr,
-    socket,
+    sockaddr_storage, socket, socklen_t,
 )
 from tenure._net.tcp cimport SocketAddress, tcp_set_receiving, tcp_set_sending
 from tenure._net.tls cimport tls_context_release, tls_free, tls_goodbye, tls_new
@@ -32,6 +33,11 @@ from tenure._net.transport_state cimport (
     CLOSE_CROWDED, CLOSE_ERROR, CLOSE_LOCAL, CLOSE_MEMORY, CLOSE_REFUSED, CLOSE_TIMEOUT, CONNECTING, OPEN, SECURING, SHAKING,
     TRANSPORT_TOKEN_TAG, Connection, Peer, Transport,
 )
+
+cdef extern from "<netdb.h>" nogil:
+    const int NI_NUMERICHOST
+    int getpeername(int fd, sockaddr* address, socklen_t* length) noexcept
+    int getnameinfo(const sockaddr*, socklen_t, char* host, socklen_t, char* service, socklen_t, int flags) noexcept
 
 cdef enum:
     SLOT_BITS = 24                          # below them 24 bits of slot, above them 32 of generation, then the tag
@@ -99,6 +105,17 @@ cdef Peer* find_peer(Transport* t, uint64_t id) noexcept nogil:
         if t.peers.data[i].id == id:
             return t.peers.data[i]
     return NULL
+
+
+cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t room) noexcept nogil:
+    cdef Peer* peer = find_peer(t, id)
+    cdef sockaddr_storage address
+    cdef socklen_t bytes = sizeof(address)
+    if peer == NULL or peer.inbound == NULL or getpeername(peer.inbound.fd, <sockaddr*>&address, &bytes) != 0:
+        return False
+    if getnameinfo(<sockaddr*>&address, bytes, host, room, NULL, 0, NI_NUMERICHOST) != 0:
+        return False
+    return strncmp(host, b"127.", 4) != 0 and strncmp(host, b"::ffff:127.", 11) != 0 and strcmp(host, b"::1") != 0
 
 
 cdef void note_trouble(Transport* t, Peer* peer) noexcept nogil:

@@ -12,6 +12,9 @@ decides about membership: a peer that no configuration names is not asked for an
 A peer is looked for in turn where the roster says, where it said itself when it was met last, and where this member's settings
 say. One of these being wrong costs a dial, not the peer: a liar's roster, an address that leads nowhere from here, a file that
 was not changed since.
+
+A running peer does not notice when its machine gets another address, but its own connections then come from there. So a peer
+that is heard and cannot be reached at its numeric address is also dialled where it calls from. Names are looked up instead.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -26,7 +29,9 @@ from tenure._host.peers.roster cimport (
     roster_merge, roster_release, roster_set, roster_split,
 )
 from tenure._host.replica cimport Replica
+from tenure._net.connections cimport peer_source_host
 from tenure._net.route cimport ROUTE_PLACES, Destination, Route, route_has
+from tenure._net.tcp cimport SocketAddress, tcp_resolve
 from tenure._net.transport cimport (
     PeerStatistics, Transport, transport_add_peer, transport_remove_peer, transport_route, transport_send_data,
     transport_set_peer_places, transport_statistics,
@@ -38,6 +43,7 @@ from tenure._net.route import TROUBLES
 cdef enum:
     TELL_EVERY_NS = 2000000000
     LEAVE_NS = 3000000000
+    UNREACHABLE_NS = 1000000000     # longer than a reconnect to the right address takes
 
 
 cdef struct PeerReport:
@@ -115,7 +121,7 @@ cdef const RosterEntry* word_on(const Vec[RosterEntry]* words, uint64_t id) noex
     return NULL
 
 
-cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry) noexcept nogil:
+cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry, const Destination* source=NULL) noexcept nogil:
     """What cannot be done now (no memory, an address that is none here) is tried again with the next change."""
     cdef Destination places[ROUTE_PLACES]
     cdef uint32_t count = add_place(places, 0, entry)
@@ -124,12 +130,35 @@ cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry) noexcept
         return
     count = add_place(places, count, word_on(&n.heard, entry.id))
     count = add_place(places, count, word_on(&n.given, entry.id))
+    if source != NULL and count < ROUTE_PLACES:
+        places[count] = source[0]
+        count += 1
     if is_dialled(n, entry.id):
         route = transport_route(t, entry.id)
         if route != NULL and not route_has(route, places, count):
             transport_set_peer_places(t, entry.id, places, count)
     elif n.dialled.reserve(n.dialled.size + 1) and transport_add_peer(t, entry.id, places, count) == 0:
         n.dialled.push(entry.id)
+
+
+cdef void dial_back(PeerLinks* n, Transport* t, const RosterEntry* claim, int64_t monotonic_ns) noexcept nogil:
+    """Add the address that an unreachable peer calls from to its route, with the port that the peer has named."""
+    cdef const RosterEntry* entry = roster_find(&n.roster, claim.id)
+    cdef Destination claimed, source
+    cdef PeerStatistics link
+    cdef SocketAddress numeric
+    if entry == NULL or not transport_statistics(t, claim.id, &link):
+        return
+    if link.connected or monotonic_ns - link.since_ns < UNREACHABLE_NS:
+        return
+    memset(&claimed, 0, sizeof(claimed))
+    roster_split(claim, claimed.host, &claimed.port)
+    source = claimed
+    if (
+        tcp_resolve(claimed.host, claimed.port, &numeric.storage, &numeric.bytes)
+        and peer_source_host(t, claim.id, source.host, sizeof(source.host)) and strcmp(source.host, claimed.host) != 0
+    ):
+        connect(n, t, entry, &source)
 
 
 cdef void links_meet(
@@ -201,6 +230,8 @@ cdef void links_tick(
     if monotonic_ns < n.tell_at_ns:
         return
     n.tell_at_ns = monotonic_ns + TELL_EVERY_NS
+    for i in range(n.heard.size):
+        dial_back(n, t, &n.heard.data[i], monotonic_ns)
     memset(&bytes, 0, sizeof(bytes))
     if roster_encode(&n.roster, &bytes):
         for i in range(n.dialled.size):

@@ -1,0 +1,57 @@
+"""A running member's machine gets another address. No connection is closed by either side."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+
+import pytest
+from tests.faults import netns
+from tests.faults.cluster import Cluster, wait_until
+
+import names
+
+NEW_HOST = "10.77.0.50"
+
+
+class MovableCluster(Cluster):
+    """Members in network namespaces, which listen on all addresses."""
+
+    def __init__(self, folder: Path, seed: int, host: str) -> None:
+        libraries = ":".join(filter(None, (os.environ.get("LD_PRELOAD"), names.LIBRARY)))
+        environment = {"LD_PRELOAD": libraries, names.HOSTS: str(folder / "hosts")}
+        super().__init__(folder, seed=seed, network="netns", environment=environment)
+        self.names = names.Names(folder / "hosts")
+        self.names.set({f"member-{id}.test": netns.Namespaces.host(id) for id in self.members})
+        self.addresses = {id: {peer: f"{host.format(peer)}:7101" for peer in self.members} for id in self.members}
+
+    def command(self, id: int) -> list[str]:
+        return [*super().command(id), "--listen", "0.0.0.0:7101"]
+
+    def connected_since(self, id: int, peer: int, instant: float) -> bool:
+        """Whether a member has a connection to its peer that was made after `instant`."""
+        passed_s = time.monotonic() - instant
+        return self.ask(id, op="peers")["connected_s"].get(str(peer), passed_s) < passed_s
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("host", ["member-{}.test", "10.77.0.{}"], ids=["names", "numeric addresses"])
+def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path: Path, seed: int, host: str) -> None:
+    """Followers exchange no heartbeats, so they could miss the change until they need each other for an election."""
+    if not netns.available() or not names.is_installed():
+        pytest.skip("needs network namespaces and libnss-wrapper")
+    with MovableCluster(tmp_path, seed, host) as cluster:
+        leader = cluster.leader()
+        mover, follower = (id for id in cluster.members if id != leader)
+        links = [(leader, mover), (mover, leader), (follower, mover), (mover, follower)]
+        wait_until("all are connected", lambda: all(cluster.connected_since(*link, 0) for link in links), 20)
+        assert isinstance(cluster.network, netns.Namespaces)
+        moved = time.monotonic()
+        cluster.network.move(mover, NEW_HOST)
+        cluster.names.set({f"member-{mover}.test": NEW_HOST})
+        for link in links:
+            wait_until(f"{link} reconnects", lambda link=link: cluster.connected_since(*link, moved), 30, 0.1)
+            print(f"{link} is connected after {time.monotonic() - moved:.1f} s")
+        cluster.kill(leader)
+        assert cluster.ask(cluster.leader(), op="set", key="moved", value="yes")["status"] == "ok"
