@@ -1,7 +1,8 @@
 /* A wall clock that a test sets, for one process: loaded before libc (LD_PRELOAD).
 
    The first eight bytes of the file that TENURE_FAULTS_WALL_CLOCK names say by how many nanoseconds the wall clock is
-   wrong. Every other clock is right, as after `date -s` or a step of NTP. */
+   wrong. Every other clock is right, as after `date -s` or a step of NTP. The next eight bytes say for how long the
+   machine seems to have been suspended, which CLOCK_BOOTTIME counts and CLOCK_MONOTONIC does not. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -17,14 +18,14 @@
 
 typedef int (*Reader)(clockid_t, struct timespec *);
 
-static _Atomic int64_t right; /* for a process without such a file */
-static _Atomic int64_t *wrong_by = &right;
+static _Atomic int64_t right[2]; /* for a process without such a file */
+static _Atomic int64_t *wrong_by = right;
 static Reader of_libc;
 
 __attribute__((constructor)) static void find(void) {
     const char *path = getenv("TENURE_FAULTS_WALL_CLOCK");
     int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    void *page = file < 0 ? MAP_FAILED : mmap(NULL, sizeof *wrong_by, PROT_READ, MAP_SHARED, file, 0);
+    void *page = file < 0 ? MAP_FAILED : mmap(NULL, sizeof right, PROT_READ, MAP_SHARED, file, 0);
     if (file >= 0) close(file);
     if (page != MAP_FAILED) wrong_by = page;
 }
@@ -32,8 +33,8 @@ __attribute__((constructor)) static void find(void) {
 int clock_gettime(clockid_t clock, struct timespec *out) {
     if (!of_libc) of_libc = (Reader) dlsym(RTLD_NEXT, "clock_gettime");
     int failed = of_libc(clock, out);
-    if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) {
-        int64_t now = out->tv_sec * SECOND + out->tv_nsec + *wrong_by;
+    if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_BOOTTIME)) {
+        int64_t now = out->tv_sec * SECOND + out->tv_nsec + wrong_by[clock == CLOCK_BOOTTIME];
         out->tv_sec = now / SECOND;
         out->tv_nsec = now % SECOND;
     }

@@ -19,7 +19,7 @@ class WallClock:
             folder.mkdir(parents=True, exist_ok=True)
             subprocess.run(["gcc", "-O1", "-shared", "-fPIC", "-o", self.library, SOURCE, "-ldl"], check=True)
         self.file = folder / f"wall-clock-{id}"
-        self.file.write_bytes(bytes(8))
+        self.file.write_bytes(bytes(16))
         self.offset_s = 0.0
 
     def environment(self) -> dict[str, str]:
@@ -33,3 +33,8 @@ class WallClock:
         self.offset_s = offset_s
         with self.file.open("r+b", buffering=0) as stream:
             stream.write(struct.pack("=q", int(offset_s * 1e9)))
+
+    def set_suspended(self, total_s: float) -> None:
+        """Advance the lease clock, as if the machine had been suspended for this long in all."""
+        with self.file.open("r+b", buffering=0) as stream:
+            os.pwrite(stream.fileno(), struct.pack("=q", int(total_s * 1e9)), 8)

@@ -103,6 +103,12 @@ cdef void emit(Member* m, int kind, int32_t code) noexcept nogil:
         free(event)
 
 
+cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
+    if m.machine.evaluation != NULL:
+        m.machine.evaluation.fresh(
+            m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
+
+
 cdef void publish_gauges(Member* m) noexcept nogil:
     gauge_set(&m.gauges.term, m.raft.term)
     gauge_set(&m.gauges.leader, m.raft.lead)
@@ -750,6 +756,8 @@ cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcep
         more = process_python(m, now_ns)
     elif m.apply_head < m.to_apply.size and not more:
         more = apply_native(m, now_ns, deadline_ns)
+    if not m.stopped:
+        publish_freshness(m, m.raft.fresh_ns)
     member_watch_lease(m, now_ns)
     publish_gauges(m)
     answer_reads(m)
@@ -763,6 +771,7 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
         return
     m.stopped = True
     lease_close(m.lease)
+    publish_freshness(m, 0)     # from now on, forwarded writes are answered without being applied here
     raft_fail(m.raft, code)
     lease_close_dependents(m.raft)
     gauge_set(&m.gauges.failed, code)

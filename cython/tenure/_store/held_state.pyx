@@ -81,6 +81,10 @@ cdef class Snapshot:
 
     def is_settled(self, uint32_t database=0) -> bool:
         """Whether nothing in it has ended by this machine's clock alone."""
+        return self.overdue_ms(database) == 0
+
+    def overdue_ms(self, uint32_t database=0) -> int:
+        """How long ago, rounded up, the first of its keys expired by this machine's clock alone; 0 if none has."""
         cdef const Root* root = self.root(database)
         cdef uint64_t front = swapped64(root.time_ms + 1)
         cdef Key after
@@ -90,7 +94,7 @@ cdef class Snapshot:
         after.size = FRONT_BYTES
         cursor_seek(&c, self.base, root.databases[database].ends, after)
         item = cursor_item(&c)
-        return item == NULL or end_of(item) > group_time_ms(self.view.shared)
+        return 0 if item == NULL else max(0, group_time_ms(self.view.shared) + 1 - end_of(item))
 
     def get(self, bytes key not None, uint32_t database=0):
         """The value of a key, or None. InvalidArgument: it is a collection."""

@@ -10,16 +10,26 @@ Each call takes a fence of its own and only then pins a state:
 The machine publishes a state before its applied index, so the state is at least as new as that index, which covers whatever
 anybody was told before the call began. The lease need not be checked again after the lookup: the instant of the
 comparison lies within the call, and at that instant the answer was true. So a thread may stand still between any two steps.
+
+A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
+
+    fresh_ns (acquire) -> clock -> comparison -> state
 """
 
 cimport cython
+from libc.math cimport INFINITY
+from libc.stdint cimport int64_t
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
+from tenure._core.clock cimport clock_now_ns
 from tenure._core.closable_fence cimport ClosableFence, covers
 from tenure._store.attached cimport Reader, reader_fence
 from tenure._store.machine cimport KeyValueMachine
+from tenure._store.mapping cimport is_alive
 from tenure._store.node cimport Key
-from tenure._store.reading cimport View, reads_key, view_get, view_get_many, view_ttl_ms
+from tenure._store.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
 
+from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer
 
 cdef object UNDECIDED = Answer.UNDECIDED
@@ -28,6 +38,18 @@ cdef object UNDECIDED = Answer.UNDECIDED
 cdef bint is_usual(object timeout) noexcept:
     """A lease makes nobody wait, so it need only be what the general way would take."""
     return timeout is None or type(timeout) is float or type(timeout) is int
+
+
+cdef inline double at_most_s(View view, int64_t measured_ns) noexcept:
+    """The longest real time that a clock may have measured as `measured_ns`."""
+    return measured_ns * 1e-9 / view.shared.slowest_rate.load(memory_order_relaxed)     # relaxed: ordered by `fresh_ns`
+
+
+cdef inline double age_of(View view) noexcept:
+    """How many seconds a state that is pinned after this call can be behind the group; infinite if that is unknown."""
+    cdef int64_t fresh_ns = view.shared.fresh_ns.load(memory_order_acquire)     # acquire: the state was published before
+    cdef int64_t now_ns = clock_now_ns()
+    return at_most_s(view, now_ns - fresh_ns) if 0 < fresh_ns <= now_ns else INFINITY
 
 
 @cython.final
@@ -80,26 +102,52 @@ cdef class LeaseReads:
         reader = self.cell.load()
         return reader if reader is not None and reader_fence(reader) >= 0 else None
 
-    cdef inline object look_now(self, key, timeout):
+    cdef inline View open_view(self):
+        """The view of a member that still runs, else None. A dead member's view lacks the writes made through its successor."""
+        cdef Reader reader
+        if self.fence is not None:
+            # relaxed: as in `covers`
+            return self.view if is_ours(self.view) and not self.fence.closed.load(memory_order_relaxed) else None
+        if self.cell is None:
+            return None
+        reader = self.cell.load()
+        return reader if reader is not None and is_ours(reader) and is_alive(reader.words) else None
+
+    cdef inline View usable_view(self, timeout, max_age):
+        """The view to read from if it is recent enough or a lease covers this instant, else None."""
+        cdef View view
+        cdef double limit_s
+        if max_age is not None:
+            if not is_usual(max_age) or not is_usual(timeout):
+                return None
+            limit_s = max_age
+            view = self.open_view()
+            if view is None or age_of(view) < limit_s:
+                return view
+            if not limit_s >= 0:    # negative or NaN
+                return None
+        return self.fenced_view(timeout)
+
+    cdef inline object look_now(self, key, timeout, max_age):
         cdef Key name
-        cdef View view = self.fenced_view(timeout)
+        cdef View view = self.usable_view(timeout, max_age)
         return view_get(view, 0, name, False) if view is not None and reads_key(key, &name) else UNDECIDED
 
-    def get(self, key, default=None, *, timeout=None):
+    def get(self, key, default=None, *, max_age=None, timeout=None):
         """The value of `key`, or `default` if it has none."""
-        value = self.look_now(key, timeout)
+        value = self.look_now(key, timeout, max_age)
         if value is UNDECIDED:
-            value = self._get_generally(key, timeout)
+            value = self._get_generally(key, timeout, max_age)
         return default if value is None else value
 
-    def _get_now(self, key, timeout):
+    def _get_now(self, key, timeout, max_age):
         """What `get` returns."""
-        return self.look_now(key, timeout)
+        return self.look_now(key, timeout, max_age)
 
-    def _get_many_now(self, keys, timeout):
+    def _get_many_now(self, keys, timeout, max_age):
         """The values of several keys at one instant."""
         cdef Key name
-        cdef View view = self.fenced_view(timeout)
+        cdef View view = self.usable_view(timeout, max_age)
         cdef tuple wanted
         if view is None or (type(keys) is not list and type(keys) is not tuple):
             return UNDECIDED
@@ -108,6 +156,22 @@ cdef class LeaseReads:
             if not reads_key(key, &name):
                 return UNDECIDED
         return view_get_many(view, 0, wanted, False)
+
+    def _hold_now(self, double max_age):
+        """The newest state and its age, if that is below `max_age`."""
+        cdef View view = self.open_view()
+        cdef double age
+        if view is None:
+            return UNDECIDED
+        age = age_of(view)
+        if not age < max_age:
+            return UNDECIDED
+        if self.fenced_view(None) is view:
+            age = 0
+        state = Snapshot(view)
+        # A state that still shows an expired key is at least as old as that expiry.
+        age = max(age, at_most_s(view, state.overdue_ms() * 1000000))
+        return (state, age) if age < max_age else UNDECIDED
 
     def _left_ms_now(self, key, timeout):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""

@@ -8,6 +8,7 @@ costs less than to give it away.
 cimport cython
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_relaxed, memory_order_release
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
@@ -37,7 +38,7 @@ from tenure._store.store cimport (
     store_replaced, store_retain, store_set_clock,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
-from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
+from tenure._store.versions cimport Shared, versions_pin, versions_tidy, versions_unpin
 
 from tenure._store.held_state import Snapshot
 from tenure.errors import InvalidArgument
@@ -161,6 +162,14 @@ cdef void machine_agree(void* self, uint32_t kinds) noexcept nogil:
 
 cdef void machine_clock(void* self, int64_t ahead_ns) noexcept nogil:
     store_set_clock(<Store*>self, ahead_ns)
+
+
+cdef void machine_fresh(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil:
+    cdef Shared* shared = (<Store*>self).versions.shared
+    # relaxed: only this thread stores it. A needless store would take the cache line away from every reader.
+    if shared.fresh_ns.load(memory_order_relaxed) != fresh_ns:
+        shared.slowest_rate.store(slowest_rate, memory_order_relaxed)   # relaxed: the next store publishes it
+        shared.fresh_ns.store(fresh_ns, memory_order_release)           # release: a reader that sees it sees the state
 
 
 cdef void machine_instants(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil:
@@ -322,6 +331,7 @@ evaluation.agree = machine_agree
 evaluation.understands = machine_understands
 evaluation.limit = machine_limit
 evaluation.clock = machine_clock
+evaluation.fresh = machine_fresh
 evaluation.instants = machine_instants
 evaluation.date = machine_date
 evaluation.lead = machine_lead

@@ -58,6 +58,10 @@ class Backend(Requests, Protocol):
 
     lease_source: tuple[Any, Any] = (None, None)
 
+    def refresh_lease_source(self) -> None:
+        """Point `lease_source` at the current member's memory, without waiting."""
+        return
+
     def check_asyncio(self) -> None:
         """Raise `InvalidArgument` if the calls for asyncio are not available."""
         return

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+from numbers import Real
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure.config import check_seconds
@@ -223,6 +224,13 @@ def as_bytes(field: str, given: object, wanted: str) -> bytes:
 
 
 # ------------------------------------------------------------------------------------------------------ time and lives
+
+
+def max_age_s(max_age: object) -> float:
+    """Check the `max_age` of a read."""
+    if isinstance(max_age, bool) or not isinstance(max_age, Real) or not float(max_age) >= 0:
+        raise InvalidArgument(f"max_age: must be a number of seconds, 0 or more, not {max_age!r}", field="max_age")
+    return float(max_age)
 
 
 def deadline_of(timeout: float | None) -> float | None:

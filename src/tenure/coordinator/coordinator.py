@@ -16,6 +16,7 @@ from __future__ import annotations
 import inspect
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from tenure._core.applied_index import AppliedIndex
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.closable_fence import ClosableFence
 from tenure._core.fence import Fence
@@ -76,10 +77,10 @@ class Coordinator:
         self._own: OwnLease | None = None
         self.fence: ClosableFence | None = None
         duration_ns = engine.lease_duration_ns if isinstance(engine, LeaseProvider) else 0
+        compiled = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
         if duration_ns > 0 and isinstance(engine, LeaseReader):
             self.lease_read = engine.lease_read
             self.try_lease_read = engine.try_lease_read
-            compiled = getattr(engine.try_lease_read, "__self__", None)
             if isinstance(compiled, Fence):  # an engine that wraps another has a word to say in each read
                 self.fence = ClosableFence(compiled)
         elif duration_ns > 0 and isinstance(engine, LeaseProvider):
@@ -89,6 +90,8 @@ class Coordinator:
         else:
             self.lease_read = self._read_by_quorum
             self.try_lease_read = no_lease
+            if isinstance(compiled, Fence):  # this fence never holds, but compiled reads with `max_age` need no lease
+                self.fence = ClosableFence(Fence(Lease(), AppliedIndex()))
 
     # ------------------------------------------------------------------------------------------------------ writes
 

@@ -50,8 +50,10 @@ class Writes(Reads, Protocol):
 
 
 class Calls(Writes, Protocol):
-    def get(self, key: Key, *, timeout: float | None = None) -> bytes | None: ...
-    def items(self, prefix: Key, *, timeout: float | None = None) -> Iterator[tuple[bytes, bytes]]: ...
+    def get(self, key: Key, *, max_age: float | None = None, timeout: float | None = None) -> bytes | None: ...
+    def items(
+        self, prefix: Key, *, max_age: float | None = None, timeout: float | None = None
+    ) -> Iterator[tuple[bytes, bytes]]: ...
     def set(
         self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None, timeout: float | None = None
     ) -> None: ...
@@ -60,8 +62,10 @@ class Calls(Writes, Protocol):
 
 
 class AsyncCalls(Protocol):
-    def get(self, key: Key, *, timeout: float | None) -> Awaitable[bytes | None]: ...
-    def items(self, prefix: Key, *, timeout: float | None) -> AsyncIterator[tuple[bytes, bytes]]: ...
+    def get(self, key: Key, *, max_age: float | None = None, timeout: float | None) -> Awaitable[bytes | None]: ...
+    def items(
+        self, prefix: Key, *, max_age: float | None = None, timeout: float | None
+    ) -> AsyncIterator[tuple[bytes, bytes]]: ...
     def set(
         self, key: Key, value: bytes, *, ex: float | None, px: int | None, timeout: float | None
     ) -> Awaitable[None]: ...
@@ -124,13 +128,16 @@ class JsonTransaction(JsonSnapshot[W]):
 class JsonValues(JsonTransaction[Calls]):
     """The values of a store as JSON; get it as `store.json`. Each call works like the store's call of that name."""
 
-    def get(self, key: Key, default: Any = None, *, timeout: float | None = None) -> Any:
+    def get(self, key: Key, default: Any = None, *, max_age: float | None = None, timeout: float | None = None) -> Any:
         """The value of `key`, or `default` if the key does not exist."""
-        return from_json(key, self._raw.get(key, timeout=timeout), default)
+        return from_json(key, self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
-    def items(self, prefix: Key = b"", *, timeout: float | None = None) -> Iterator[tuple[bytes, Any]]:
+    def items(
+        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+    ) -> Iterator[tuple[bytes, Any]]:
         """The keys that begin with `prefix`, in order, with their values."""
-        return ((key, from_json(key, value)) for key, value in self._raw.items(prefix, timeout=timeout))
+        pairs = self._raw.items(prefix, max_age=max_age, timeout=timeout)
+        return ((key, from_json(key, value)) for key, value in pairs)
 
     def set(
         self, key: Key, value: Any, *, ex: float | None = None, px: int | None = None, timeout: float | None = None
@@ -153,13 +160,23 @@ class AsyncJsonValues:
     def __init__(self, raw: AsyncCalls) -> None:
         self._raw = raw
 
-    async def get(self, key: Key, default: Any = None, *, timeout: float | None = None) -> Any:  # noqa: ASYNC109
+    async def get(
+        self,
+        key: Key,
+        default: Any = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> Any:
         """As `JsonValues.get`."""
-        return from_json(key, await self._raw.get(key, timeout=timeout), default)
+        return from_json(key, await self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
-    def items(self, prefix: Key = b"", *, timeout: float | None = None) -> AsyncIterator[tuple[bytes, Any]]:
+    def items(
+        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+    ) -> AsyncIterator[tuple[bytes, Any]]:
         """As `JsonValues.items`, for `async for`."""
-        return ((key, from_json(key, value)) async for key, value in self._raw.items(prefix, timeout=timeout))
+        pairs = self._raw.items(prefix, max_age=max_age, timeout=timeout)
+        return ((key, from_json(key, value)) async for key, value in pairs)
 
     async def set(
         self,

@@ -55,6 +55,9 @@ class KeyValue(LeaseReads, ServiceCalls):
     `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may have
     taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
 
+    A read with `max_age` may miss what was written through other members in the last `max_age` seconds. In return,
+    followers answer it from their own memory.
+
     A key is bytes, or text, which is stored as UTF-8. A value is bytes. `kv[key]`, `kv[key] = value`, `del kv[key]` and
     `key in kv` work as with a dictionary, within the engine's own time limit.
 
@@ -77,15 +80,31 @@ class KeyValue(LeaseReads, ServiceCalls):
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    def _get_generally(self, key: Key, timeout: float | None) -> bytes | None:
+    def _recent(self, max_age: float | None) -> Snapshot | None:
+        """A snapshot of this machine's memory, if that is known to be recent enough."""
+        if max_age is None:
+            return None
+        self._backend.refresh_lease_source()
+        if (held := self._hold_now(commands.max_age_s(max_age))) is UNDECIDED:
+            return None
+        state, age = held
+        return Snapshot(Instant(state), age)
+
+    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
         """`get`, where the lease does not answer it."""
+        if recent := self._recent(max_age):
+            return recent.get(key)
         return self._backend.get(key_bytes(key), timeout)
 
-    def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:
+    def get_many(
+        self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
+    ) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
-        now = self._get_many_now(keys, timeout)
+        now = self._get_many_now(keys, timeout, max_age)
         if now is not UNDECIDED:
             return now
+        if recent := self._recent(max_age):
+            return [recent.get(key) for key in several(keys)]
         return self._backend.get_many(several(keys), timeout)
 
     def exists(self, key: Key, *, timeout: float | None = None) -> bool:
@@ -99,13 +118,13 @@ class KeyValue(LeaseReads, ServiceCalls):
             return seconds(left_ms)
         return seconds(self._backend.ttl_ms(key_bytes(key), timeout))
 
-    def snapshot(self, *, timeout: float | None = None) -> Snapshot:
+    def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
-        return Snapshot(Instant(self._backend.hold(timeout)))
+        return self._recent(max_age) or Snapshot(Instant(self._backend.hold(timeout)))
 
-    def keys(self, prefix: Key = b"", *, timeout: float | None = None) -> Iterator[bytes]:
+    def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
         """The keys of `items(prefix)`."""
-        return (key for key, _ in self.items(prefix, timeout=timeout))
+        return (key for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
 
     def items(
         self,
@@ -115,10 +134,12 @@ class KeyValue(LeaseReads, ServiceCalls):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
+        max_age: float | None = None,
         timeout: float | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values of one instant, which is that of this call; see `Snapshot.items`."""
-        return self.snapshot(timeout=timeout).items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
+        then = self.snapshot(max_age=max_age, timeout=timeout)
+        return then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -350,21 +371,51 @@ class AsyncKeyValue(AsyncServiceCalls):
     # ------------------------------------------------------------------------------------------------------- reads
 
     @overload
-    async def get(self, key: Key, default: None = None, *, timeout: float | None = None) -> bytes | None: ...  # noqa: ASYNC109
+    async def get(
+        self,
+        key: Key,
+        default: None = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bytes | None: ...
     @overload
-    async def get(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
-    async def get(self, key: Key, default: object = None, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
+    async def get(
+        self,
+        key: Key,
+        default: T,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bytes | T: ...
+    async def get(
+        self,
+        key: Key,
+        default: object = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> object:
         """As `KeyValue.get`."""
-        value = self._store._get_now(key, timeout)
+        value = self._store._get_now(key, timeout, max_age)
         if value is UNDECIDED:
-            value = await self._backend.get_for_asyncio(key_bytes(key), timeout)
+            recent = self._store._recent(max_age)
+            value = recent.get(key) if recent else await self._backend.get_for_asyncio(key_bytes(key), timeout)
         return default if value is None else value
 
-    async def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:  # noqa: ASYNC109
+    async def get_many(
+        self,
+        keys: Iterable[Key],
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> list[bytes | None]:
         """As `KeyValue.get_many`."""
-        now = self._store._get_many_now(keys, timeout)
+        now = self._store._get_many_now(keys, timeout, max_age)
         if now is not UNDECIDED:
             return now
+        if recent := self._store._recent(max_age):
+            return [recent.get(key) for key in several(keys)]
         return await self._backend.get_many_for_asyncio(several(keys), timeout)
 
     async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
@@ -378,13 +429,15 @@ class AsyncKeyValue(AsyncServiceCalls):
             return seconds(left_ms)
         return seconds(await self._backend.ttl_ms_for_asyncio(key_bytes(key), timeout))
 
-    async def snapshot(self, *, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
+    async def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
-        return Snapshot(Instant(await self._backend.hold_for_asyncio(timeout)))
+        return self._store._recent(max_age) or Snapshot(Instant(await self._backend.hold_for_asyncio(timeout)))
 
-    def keys(self, prefix: Key = b"", *, timeout: float | None = None) -> AsyncIterator[bytes]:
+    def keys(
+        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+    ) -> AsyncIterator[bytes]:
         """As `KeyValue.keys`, for `async for`."""
-        return (key async for key, _ in self.items(prefix, timeout=timeout))
+        return (key async for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
 
     async def items(
         self,
@@ -394,10 +447,11 @@ class AsyncKeyValue(AsyncServiceCalls):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
+        max_age: float | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`, for `async for`; the instant is that of the first step. Others run meanwhile."""
-        then = await self.snapshot(timeout=timeout)
+        then = await self.snapshot(max_age=max_age, timeout=timeout)
         for number, pair in enumerate(then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit), 1):
             yield pair
             if number % BREATH == 0:

@@ -34,15 +34,17 @@ class LeaseReads:
     def __init__(self, *lease_source: object) -> None:
         pass
 
-    def get(self, key: bytes | str, default: object = None, *, timeout: float | None = None) -> object:
+    def get(
+        self, key: bytes | str, default: object = None, *, max_age: float | None = None, timeout: float | None = None
+    ) -> object:
         """Return the value of `key`, or `default`."""
-        value = self._get_generally(key, timeout)
+        value = self._get_generally(key, timeout, max_age)
         return default if value is None else value
 
     def _get_now(self, *arguments: object) -> object:
         return UNDECIDED
 
-    _get_many_now = _left_ms_now = _get_now
+    _get_many_now = _hold_now = _left_ms_now = _get_now
 
 
 def pack(*fields: int | bytes) -> bytes:

@@ -405,11 +405,19 @@ class AsyncConnected(AsyncKeyValue):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
+        max_age: float | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`; all of them are there before the first is given."""
         items = partial(
-            self._store.items, prefix, start=start, stop=stop, reverse=reverse, limit=limit, timeout=timeout
+            self._store.items,
+            prefix,
+            start=start,
+            stop=stop,
+            reverse=reverse,
+            limit=limit,
+            max_age=max_age,
+            timeout=timeout,
         )
         for pair in await self._remote.in_thread(lambda: list(items())):
             yield pair

@@ -137,18 +137,24 @@ class ShardedKeyValue:
         return self._coordinator.group_of(key).kv
 
     @overload
-    def get(self, key: Key, default: None = None, *, timeout: float | None = None) -> bytes | None: ...
+    def get(
+        self, key: Key, default: None = None, *, max_age: float | None = None, timeout: float | None = None
+    ) -> bytes | None: ...
     @overload
-    def get(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
-    def get(self, key: Key, default: object = None, *, timeout: float | None = None) -> object:
+    def get(self, key: Key, default: T, *, max_age: float | None = None, timeout: float | None = None) -> bytes | T: ...
+    def get(
+        self, key: Key, default: object = None, *, max_age: float | None = None, timeout: float | None = None
+    ) -> object:
         """The value of `key`, or `default` if the key does not exist."""
-        return self.of(key).get(key, default, timeout=timeout)
+        return self.of(key).get(key, default, max_age=max_age, timeout=timeout)
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, timeout: float | None = None) -> None:
         """Give `key` a value, for a life of `ex` seconds or for ever."""
         self.of(key).set(key, value, ex=ex, timeout=timeout)
 
-    def get_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[bytes | None]:
+    def get_many(
+        self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
+    ) -> list[bytes | None]:
         """The values of `keys`, in their order."""
         wanted = [key_bytes(key) for key in keys]
         deadline = deadline_of(timeout)
@@ -157,7 +163,8 @@ class ShardedKeyValue:
             parts.setdefault(self._coordinator.group_of(key), []).append(key)
         found: dict[bytes, bytes | None] = {}
         for group, mine in parts.items():
-            found.update(zip(mine, group.kv.get_many(mine, timeout=left_of(deadline)), strict=True))
+            values = group.kv.get_many(mine, max_age=max_age, timeout=left_of(deadline))
+            found.update(zip(mine, values, strict=True))
         return [found[key] for key in wanted]
 
     def set_many(self, pairs: Mapping[Key, bytes], *, timeout: float | None = None) -> None:
@@ -178,12 +185,18 @@ class ShardedKeyValue:
         return sum(group.kv.delete(*mine, timeout=left_of(deadline)) for group, mine in parts.items())
 
     def items(
-        self, prefix: Key = b"", *, reverse: bool = False, limit: int | None = None, timeout: float | None = None
+        self,
+        prefix: Key = b"",
+        *,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: float | None = None,
+        timeout: float | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values of all groups in one order."""
         deadline = deadline_of(timeout)
         listings = [
-            group.kv.items(prefix, reverse=reverse, limit=limit, timeout=left_of(deadline))
+            group.kv.items(prefix, reverse=reverse, limit=limit, max_age=max_age, timeout=left_of(deadline))
             for group in self._coordinator.groups
         ]
         return islice(merge(*listings, reverse=reverse), limit)

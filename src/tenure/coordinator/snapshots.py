@@ -42,8 +42,14 @@ class Snapshot:
     beside what has come since.
     """
 
-    def __init__(self, instant: Instant | None) -> None:
+    def __init__(self, instant: Instant | None, age: float = 0.0) -> None:
         self._instant = instant
+        self._age = age
+
+    @property
+    def age(self) -> float:
+        """How many seconds it can have been behind the group when it was taken; 0 without `max_age`."""
+        return self._age
 
     @property
     def version(self) -> int:

@@ -28,6 +28,7 @@ DOCUMENTS = [
     "README.md",
     "docs/getting-started.md",
     "docs/python-api.md",
+    "docs/max-age.md",
     "docs/state-machines.md",
     "docs/transactions.md",
     "docs/watch-and-locks.md",

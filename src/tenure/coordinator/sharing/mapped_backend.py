@@ -49,6 +49,10 @@ class MappedBackend(SocketBackend):
         finally:
             self._cell.reader = None
 
+    def refresh_lease_source(self) -> None:
+        """See `Backend`."""
+        self._reader()
+
     def _reader(self) -> Reader | None:
         """Return the reader of a living member, if there is one now, and let the compiled reads use it."""
         self.check()

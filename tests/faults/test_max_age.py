@@ -1,0 +1,83 @@
+"""Reads with `max_age` on a follower that is cut off, suspended or restarted: they wait rather than break the bound."""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.faults.cluster import Cluster, wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+MAX_AGE_S = 0.5
+HOUR_S = 3600
+WAITS = "timeout"
+
+
+class CutOffFollower:
+    """A follower that knows the value "old", while the group has acknowledged "new"."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        assert cluster.network is not None
+        self.cluster = cluster
+        self.network = cluster.network
+        self.leader = cluster.leader()
+        self.id = next(id for id in cluster.members if id != self.leader)
+        others = [id for id in cluster.members if id != self.id]
+        self.write("old")
+        assert self.read(0, timeout=6) == "old"
+        self.network.cut(*((self.id, other) for other in others), *((other, self.id) for other in others))
+        self.write("new")
+        self.overwritten = time.monotonic()
+
+    def write(self, value: str) -> None:
+        assert self.cluster.ask(self.leader, op="set", through="store", key="flag", value=value)["status"] == "ok"
+
+    def read(self, max_age: float, timeout: float = 0.05) -> str:
+        """The value, or the code of the error."""
+        answer = self.cluster.ask(self.id, op="recent", key="flag", max_age=max_age, timeout=timeout)
+        return answer["out"] if answer["status"] == "ok" else answer["code"]
+
+    def read_until_too_old(self) -> None:
+        while True:
+            began = time.monotonic()
+            if (value := self.read(MAX_AGE_S)) != "old":
+                break
+            assert began - self.overwritten < MAX_AGE_S
+            time.sleep(0.005)
+        assert value == WAITS
+
+
+@pytest.fixture
+def follower(tmp_path: Path, seed: int) -> Iterator[CutOffFollower]:
+    with Cluster(tmp_path, seed=seed, proxied=True, wall_clocks=True) as cluster:
+        yield CutOffFollower(cluster)
+
+
+def test_the_bound_holds_through_a_partition_a_suspend_and_a_restart(follower: CutOffFollower) -> None:
+    cluster, clock = follower.cluster, follower.cluster.clocks[follower.id]
+    follower.read_until_too_old()
+    assert follower.read(HOUR_S) == "old"
+
+    clock.set_suspended(0.9 * HOUR_S)  # more than an hour, if the clock is an eighth slow
+    assert follower.read(HOUR_S) == WAITS
+    assert follower.read(2 * HOUR_S) == "old"
+
+    cluster.kill(follower.id)
+    cluster.start(follower.id)
+    assert follower.read(math.inf) == WAITS, "a restarted member may have less than it showed before"
+
+    follower.network.heal()
+    assert wait_until("it answers", lambda: {follower.read(math.inf)} - {WAITS}, 30) == {"new"}
+
+
+def test_messages_that_were_held_up_do_not_make_a_follower_fresh(follower: CutOffFollower) -> None:
+    follower.read_until_too_old()
+    follower.network.heal((follower.leader, follower.id))  # its replies still do not arrive
+    wait_until("the held messages arrive", lambda: follower.read(HOUR_S) == "new", 30)
+    wait_until("its last reply is too old", lambda: time.monotonic() - follower.overwritten > MAX_AGE_S, 30)
+    assert follower.read(MAX_AGE_S) == WAITS

@@ -1,0 +1,154 @@
+"""Reads with `max_age` through a follower. `tests/faults/test_max_age.py` tests the bound under faults."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import os
+import time
+from fractions import Fraction
+
+import pytest
+from tests.integration.sharing.workers import until
+from tests.ports import free_addresses
+
+import tenure
+from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout
+
+HOUR = 3600
+FLAGS = {b"flags/a": b"1", b"flags/b": b"2"}
+
+
+@contextlib.contextmanager
+def pair(folder, *, shared=False, **settings):
+    """The leader and the follower of a group of two. Without the leader, the follower has only its memory."""
+    config = tenure.Config(election_timeout_s=8, fsync="never", **{"heartbeat_s": 0.03, **settings})
+    group = {"cluster": "pair", "members": free_addresses((1, 2)), "config": config}
+    with (
+        tenure.open(folder / "2", member_id=2, shared=shared, redis="127.0.0.1:0", **group) as follower,
+        tenure.open(folder / "1", member_id=1, **group) as leader,
+    ):
+        follower.set_many(FLAGS)
+        yield leader, follower
+
+
+@pytest.fixture(params=[False, True], ids=["member", "attached"])
+def stores(request, tmp_path):
+    with pair(tmp_path, shared=request.param) as both:
+        yield both
+
+
+def age_in_memory(store):
+    """The age of the store's state, without asking the leader: no time is allowed for that."""
+    with contextlib.suppress(Timeout):
+        return store.snapshot(max_age=HOUR, timeout=0).age
+    return math.inf
+
+
+def check_every_read(store, **how):
+    async def with_asyncio():
+        assert await store.aio.get("flags/a", **how) == b"1"
+        assert await store.aio.get_many(list(FLAGS), **how) == [b"1", b"2"]
+        assert {key: value async for key, value in store.aio.items("flags/", **how)} == FLAGS
+
+    assert store.get("flags/a", **how) == store.get(bytearray(b"flags/a"), **how) == b"1"
+    assert store.get("flags/c", b"default", **how) == b"default"
+    assert store.get_many(list(FLAGS), **how) == store.get_many(iter(FLAGS), **how) == [b"1", b"2"]
+    assert dict(store.items("flags/", **how)) == FLAGS
+    assert store.snapshot(**how).age <= how["max_age"]
+    asyncio.run(with_asyncio())
+
+
+def test_a_follower_answers_from_memory_as_long_as_the_bound_allows(stores):
+    leader, follower = stores
+    check_every_read(follower, max_age=0)
+    assert follower.snapshot().age == leader.snapshot().age == 0
+    leader.close(graceful=False)
+    lost = time.monotonic()
+    for max_age in (HOUR, float(HOUR), Fraction(HOUR), math.inf):
+        check_every_read(follower, max_age=max_age)
+    passed = time.monotonic() - lost
+    assert passed < asyncio.run(follower.aio.snapshot(max_age=HOUR)).age < HOUR
+    for read, argument in ((follower.get, "a"), (follower.get_many, ["a"]), (follower.items, "a")):
+        with pytest.raises(Timeout):
+            read(argument, max_age=passed, timeout=0.02)
+    follower.close()
+    with pytest.raises(Closed):
+        follower.get("flags/a", max_age=HOUR)
+
+
+@pytest.mark.parametrize("reads", ["lease", "read_index"])
+def test_heartbeats_alone_keep_every_member_fresh(tmp_path, reads):
+    with pair(tmp_path, reads=reads) as both:
+        began = time.monotonic()
+        for store in both:
+            until(lambda store=store: time.monotonic() - began > age_in_memory(store))
+        assert both[1].engine.status().counters["reads"] == 0
+
+
+def test_a_read_that_asked_the_leader_serves_later_ones(tmp_path):
+    with pair(tmp_path, heartbeat_s=0.3) as (leader, follower):
+        time.sleep(0.05)
+        began = time.monotonic()
+        follower.get("flags/a")
+        leader.close(graceful=False)
+        assert age_in_memory(follower) <= (time.monotonic() - began) * 8 / 7
+
+
+def test_a_caller_reads_its_own_writes_and_what_they_have_seen(stores):
+    leader, follower = stores
+    for number in range(30):
+        assert follower.increment("n") == int(follower.get("n", max_age=HOUR))
+        leader[f"taken/{number}"] = b"first"
+        assert not follower.set_if_absent(f"taken/{number}", b"second")
+        assert follower.get(f"taken/{number}", max_age=HOUR) == b"first"
+
+
+def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
+    leader, follower = stores
+    follower.set("short", b"lived", px=600)
+    expired = time.monotonic() + 0.6
+    follower.get("flags/a")
+    leader.close(graceful=False)
+    last_known = follower.get("short", max_age=HOUR)  # None only if this machine stalled for the whole TTL
+    until(lambda: time.monotonic() > expired + 0.05)
+    assert follower.get("short", max_age=HOUR, timeout=0) == last_known
+    check_every_read(follower, max_age=HOUR, timeout=0)
+    with pytest.raises(Timeout):
+        follower.get("short", max_age=0.05, timeout=0.02)
+
+
+def test_a_connection_takes_max_age_and_wrong_values_are_refused_everywhere(tmp_path):
+    with pair(tmp_path) as (leader, follower), tenure.connect(follower.engine.redis_address) as connected:
+        check_every_read(connected, max_age=HOUR)
+        for store in (leader, follower, connected):
+            for wrong in (-1, -0.5, math.nan, "1", True):
+                for read, argument in ((store.get, "a"), (store.get_many, ["a"]), (store.items, "a")):
+                    with pytest.raises(InvalidArgument, match="max_age"):
+                        read(argument, max_age=wrong)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_neither_a_forked_child_nor_a_stopped_member_answers(tmp_path):
+    with pair(tmp_path) as (_, follower):
+        follower.get("flags/a")
+        if (child := os.fork()) == 0:
+            try:
+                follower.get("flags/a", max_age=HOUR)
+            except ForkedProcess:
+                os._exit(0)
+            finally:
+                os._exit(1)
+        assert os.waitpid(child, 0)[1] == 0
+        follower.engine.close()
+        with pytest.raises(Closed):
+            follower.get("flags/a", max_age=HOUR)
+
+
+def test_a_worker_that_starts_during_an_outage_reads_at_once(tmp_path):
+    with pair(tmp_path, shared=True) as (leader, follower):
+        follower.get("flags/a")
+        leader.close(graceful=False)
+        with tenure.open(tmp_path / "2", shared=True) as newcomer:
+            assert newcomer.get("flags/a", max_age=HOUR, timeout=0) == b"1"
