@@ -1,0 +1,46 @@
+"""Requests a second of a gunicorn service (three instances, four workers each), with and without a flag read in each.
+
+Run `python -m benchmarks.web_service` from the repository's root; it needs gunicorn and wrk. The routes take turns, and
+all instances are loaded at once. The goal: a read with `max_age` costs at most 5 % of the requests.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import median
+
+from tests.faults.web_service import WORKERS, web_service
+
+ROUTES = {"/plain": "no read", "/flag": "get(max_age=0.5)", "/exact": "get()"}
+
+
+def requests_per_s(url: str) -> float:
+    """Load one instance for a second."""
+    command = ["wrk", "--threads=1", f"--connections={WORKERS}", "--duration=1s", url]
+    report = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    rate = re.search(r"Requests/sec:\s*([\d.]+)", report)
+    if rate is None or "Non-2xx" in report:
+        raise RuntimeError(f"requests have failed:\n{report}")
+    return float(rate[1])
+
+
+def main(rounds: int = 9) -> None:
+    """Print the median of the rounds for each route."""
+    rates: dict[str, list[float]] = {route: [] for route in ROUTES}
+    with tempfile.TemporaryDirectory() as folder, web_service(Path(folder)) as instances, ThreadPoolExecutor(3) as pool:
+        instances[0].ask("/release")
+        for _ in range(rounds):
+            for route, found in rates.items():
+                found.append(sum(pool.map(requests_per_s, [f"http://{one.address}{route}" for one in instances])))
+    for route, name in ROUTES.items():
+        rate = median(rates[route])
+        print(f"{name:18} {rate:8.0f} requests/s  {rate / median(rates['/plain']):6.1%}")
+
+
+if __name__ == "__main__":
+    main(*map(int, sys.argv[1:]))

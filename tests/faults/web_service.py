@@ -1,0 +1,84 @@
+"""Three instances of `web_app.py`, each a gunicorn with four workers that share one member."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.faults.cluster import wait_until
+from tests.integration.sharing.workers import keepers
+from tests.ports import free_addresses
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+WORKERS = 4
+LIMIT_S = 60
+
+
+class Instance:
+    def __init__(self, folder: Path, id: int, address: str, members: Sequence[str], max_requests: int) -> None:
+        self.folder = folder / f"instance-{id}"
+        self.folder.mkdir()
+        self.log = self.folder / "log"
+        self.address = address
+        self.command = [
+            *(sys.executable, "-m", "gunicorn", "tests.faults.web_app:app", f"--bind={address}"),
+            *(f"--workers={WORKERS}", f"--max-requests={max_requests}", f"--max-requests-jitter={max_requests // 2}"),
+            *(
+                f"--pythonpath={Path(__file__).parents[2]}",
+                f"--env=MEMBER_ID={id}",
+                f"--env=MEMBERS={','.join(members)}",
+            ),
+        ]
+        self.start()
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(self.command, cwd=self.folder, stdout=log, stderr=log, process_group=0)
+
+    def ask(self, path: str) -> int:
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=LIMIT_S)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            assert response.status == 200, f"{path}: {response.status}\n{self.log.read_text()[-4000:]}"
+            return int(response.read())
+
+    def wait_until_ready(self) -> None:
+        def answers(path: str) -> bool:
+            with contextlib.suppress(ConnectionRefusedError, AssertionError):
+                return self.ask(path) >= 0
+            return False
+
+        wait_until(f"{self.folder} can read from the store", lambda: answers("/exact"), LIMIT_S, 0.1)
+
+    def stop(self) -> None:
+        self.process.terminate()
+        assert self.process.wait(LIMIT_S) == 0
+        wait_until("the keeper ends", lambda: not keepers(self.folder), LIMIT_S, 0.1)
+
+    def kill(self) -> None:
+        if self.process.poll() is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+            self.process.wait()
+
+
+@contextlib.contextmanager
+def web_service(folder: Path, *, max_requests: int = 0) -> Iterator[list[Instance]]:
+    """The running instances. gunicorn replaces each worker after about `max_requests` requests; 0: never."""
+    addresses = list(free_addresses(range(6)).values())
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(wait_until, "the keepers end", lambda: not keepers(folder), LIMIT_S, 0.1)
+        instances = []
+        for id, address in enumerate(addresses[:3], 1):
+            instances.append(Instance(folder, id, address, addresses[3:], max_requests))
+            cleanup.callback(instances[-1].kill)
+        for instance in instances:
+            instance.wait_until_ready()
+        yield instances
