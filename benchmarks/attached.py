@@ -8,6 +8,7 @@ that is not shared, with the same 100,000 keys. Then the holder is killed, alone
 from __future__ import annotations
 
 import contextlib
+import logging
 import multiprocessing
 import os
 import signal
@@ -35,6 +36,7 @@ def report(name: str, value: float, unit: str, goal: float, detail: str = "") ->
 
 
 def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -> None:
+    logging.disable(logging.WARNING)  # members that wait for each other
     store = tenure.open(directory, shared=True, **arguments)
     ready.send(None)
     end = time.monotonic() + 10 * PATIENCE_S

@@ -50,6 +50,9 @@ cdef extern from "<sys/file.h>" nogil:
     const int LOCK_EX, LOCK_NB
     int flock(int fd, int operation) noexcept
 
+cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
+    void block_taken(void* block, size_t bytes) noexcept
+
 cdef enum:
     # A5: a pin on a replaced state is revoked after this time or this growth of the store, whichever comes first.
     STALL_NS = 100000000
@@ -266,6 +269,8 @@ cdef void export_close(void* self) noexcept nogil:
     announce_end(x)
     if x.member != NULL:
         x.store.versions.pinned_elsewhere = everything_pinned
+        # `let_go` is not called any more, and a forked child may map another store over AddressSanitizer's marks.
+        block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
     while attachments(x) != NULL:
         detach(x, &x.attachments)
 

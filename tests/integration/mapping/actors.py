@@ -100,8 +100,12 @@ class Member:
         """Close the member and drop all that holds its store; whether the store is unmapped."""
         self.close()
         vars(self).clear()
-        gc.collect()
-        return "memfd:tenure-store" not in Path("/proc/self/maps").read_text()
+
+        def is_unmapped():
+            gc.collect()
+            return "memfd:tenure-store" not in Path("/proc/self/maps").read_text()
+
+        return until(is_unmapped)
 
 
 def open_reader(asked_ns, *descriptors):

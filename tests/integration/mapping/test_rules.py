@@ -103,7 +103,7 @@ def test_a5_a_stopped_reader_costs_at_most_64_mib(member, start, memory_mib):
     before = memory_mib()
 
     def overwrite():
-        for number in range(80):  # each copies the whole value, faster than the time limit of a pin passes
+        for number in range(80):  # each copies the whole value
             member.engine.propose(encode([b"SETRANGE", b"large:0", b"%d" % number, b"x"]))
             assert memory_mib() - before <= 64
 

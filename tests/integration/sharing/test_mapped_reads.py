@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.integration.sharing.workers import OPEN, until
+from tests.ports import free_addresses
 
 import tenure
 from tenure._store import attached
-from tenure.coordinator.member_store import free_addresses
 from tenure.coordinator.sharing.socket_backend import SocketBackend
 from tenure.errors import Closed
 
