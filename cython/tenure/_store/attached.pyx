@@ -23,7 +23,6 @@ from tenure._store.space cimport space_at
 from tenure._store.versions cimport Shared
 
 from tenure._store.held_state import Snapshot
-from tenure._version import __version__
 from tenure.errors import Overloaded
 
 cdef enum:
@@ -31,9 +30,8 @@ cdef enum:
 
 ctypedef bint (*Condition)(Reader reader, uint64_t argument) noexcept
 
-# A10. It includes the version, so that no change to a node or an effect depends on somebody remembering this number.
-LAYOUT = zlib.crc32(
-    f"{__version__} {sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
+# A10. The handshake compares the versions of tenure; this tells builds of one version for different ABIs apart.
+LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
 
 
 class Incompatible(Exception):

@@ -418,6 +418,9 @@ cdef class KeyValueMachine(EarlierMachine):
         """The values of several keys at one instant; with `settled=False` UNDECIDED when one of them is."""
         if now_ms is not None:
             return [None if one is None else one[0] for one in self.held(keys, now_ms, database)]
+        for key in keys:
+            if not isinstance(key, bytes):
+                raise TypeError(f"a key is bytes, not {type(key).__name__}")
         return view_get_many(<View>self.view, database, tuple(keys), settled)
 
     def life(self, bytes key not None, bint settled=True, uint32_t database=0):

@@ -2,7 +2,7 @@
 
 The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it saw
 under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation it starts again.
-Only `key_find`, `value_bytes` and `tree_count` run under a pin, since they end on any bytes; cursors need a hold.
+Only `tree_find`, `value_bytes` and `tree_count` run under a pin, since they end on any bytes; cursors need a hold.
 """
 
 import enum
@@ -18,13 +18,13 @@ from cpython.unicode cimport PyUnicode_AsUTF8AndSize
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.wakeup cimport wakeup_wait
-from tenure._store.effects cimport end_of, key_find, state_digest
+from tenure._store.effects cimport end_of, state_digest
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport journal_release
 from tenure._store.node cimport DATABASES
 from tenure._store.space cimport space_at
 from tenure._store.store cimport date_of, group_time_ms, store_release
-from tenure._store.tree cimport tree_count
+from tenure._store.tree cimport tree_count, tree_find
 from tenure._store.versions cimport NO_VERSION, ReaderSlot, hold_end, slot_is_intact, slots_take, versions_hold
 
 from tenure.errors import ForkedProcess, InvalidArgument
@@ -156,7 +156,8 @@ cdef inline object read(View view, Lookup lookup, Query* query, tuple keys):
     """What `lookup` finds in the newest state."""
     cdef Pin pin
     cdef int _attempt
-    view_check(view, query.database)
+    if not is_ours(view) or query.database >= DATABASES:    # saves a call in every read
+        view_check(view, query.database)
     for _attempt in range(<int>PINNED_ATTEMPTS):
         pin = pin_newest(view)
         try:
@@ -177,6 +178,10 @@ cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Share
     if end_ms <= <int64_t>root.time_ms:
         return EXPIRY_PASSED       # nobody will ever judge by an earlier time
     return EXPIRY_PENDING if clock == NULL or end_ms > group_time_ms(clock) else EXPIRY_UNDECIDED
+
+
+cdef inline const Item* find_item(View view, Pin pin, const Query* query) noexcept:
+    return tree_find(view.base, pin.root.databases[query.database].keys, query.key)
 
 
 cdef inline ExpiryState expiry_for(View view, Pin pin, const Item* item, const Query* query) noexcept:
@@ -208,11 +213,11 @@ cdef inline object pinned_string(View view, Pin pin, const Item* item):
         return None
     if not is_string:
         raise InvalidArgument("the value is a collection, made by a Redis client", reason="wrong_type")
-    return copy_of(value)
+    return PyBytes_FromStringAndSize(value.bytes, value.size) if value.size < LARGE_BYTES else copy_of(value)
 
 
-cdef object find_value(View view, Pin pin, Query* query, tuple keys):
-    cdef const Item* item = key_find(view.base, pin.root, query.database, query.key)
+cdef inline object find_value(View view, Pin pin, Query* query, tuple keys):
+    cdef const Item* item = find_item(view, pin, query)
     cdef ExpiryState expiry = expiry_for(view, pin, item, query)
     if expiry != EXPIRY_PENDING:
         return None if expiry == EXPIRY_PASSED else UNDECIDED
@@ -233,14 +238,14 @@ cdef object find_values(View view, Pin pin, Query* query, tuple keys):
 
 
 cdef object find_unchanged(View view, Pin pin, Query* query, tuple keys):
-    cdef const Item* item = key_find(view.base, pin.root, query.database, query.key)
+    cdef const Item* item = find_item(view, pin, query)
     if item == NULL or item.birth > query.version or item.type != TYPE_STRING:
         return None
     return pinned_string(view, pin, item)
 
 
 cdef object find_ttl_ms(View view, Pin pin, Query* query, tuple keys):
-    cdef const Item* item = key_find(view.base, pin.root, query.database, query.key)
+    cdef const Item* item = find_item(view, pin, query)
     cdef ExpiryState expiry = expiry_for(view, pin, item, query)
     cdef int64_t end_ms, now_ms
     if expiry != EXPIRY_PENDING:

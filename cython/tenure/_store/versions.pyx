@@ -198,16 +198,21 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
 
 cdef void look_at_readers(Versions* v) noexcept nogil:
     """What they have let go of can be freed from now on. Slots first: see `note_holds`."""
-    v.passed = min(v.committed, slots_oldest(&v.shared.slots))
+    v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))      # + 1: without pins, any replaced root may go
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
     note_holds(v)
 
 
+cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
+    """A reader that comes now pins the committed version, so the marks of later ones must wait."""
+    return not v.marks.empty() and v.marks[v.marks.first].version <= min(v.passed, v.committed)
+
+
 cdef uint64_t free_buried(Versions* v, uint64_t limit) noexcept nogil:
     """What was a part of replaced states alone; returns what is left of `limit`, as those below do."""
     cdef uint64_t buried
-    while limit and not v.marks.empty() and v.marks[v.marks.first].version <= v.passed and not v.failed:
+    while limit and first_mark_has_passed(v) and not v.failed:
         if v.buried.first == v.marks[v.marks.first].buried_end:
             v.marks.drop_first()
             continue
@@ -265,7 +270,7 @@ cdef void free_some(Versions* v, uint64_t limit) noexcept nogil:
 cdef bint anything_to_free(const Versions* v) noexcept nogil:
     return not v.failed and (
         v.chores.size != 0 or v.ended.size != 0
-        or (not v.marks.empty() and v.marks[v.marks.first].version <= v.passed)
+        or first_mark_has_passed(v)
         or (not v.replaced.empty() and v.replaced[v.replaced.first].version <= v.passed))
 
 

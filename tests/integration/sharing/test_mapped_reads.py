@@ -14,7 +14,6 @@ from tests.integration.sharing.workers import OPEN, until
 from tests.ports import free_addresses
 
 import tenure
-from tenure._store import attached
 from tenure.coordinator.sharing.socket_backend import SocketBackend
 from tenure.errors import Closed
 
@@ -106,11 +105,14 @@ def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
     until(lambda: former not in (idle.do(MAPPED_STORES) or {former}))
 
 
-def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, monkeypatch, caplog):
-    monkeypatch.setattr(attached, "LAYOUT", attached.LAYOUT + 1)
+@pytest.mark.parametrize("differs", ["_store.attached.LAYOUT", "coordinator.sharing.attachment.__version__"])
+def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, monkeypatch, caplog, differs):
+    monkeypatch.setattr(f"tenure.{differs}", 0)
     with tenure.open(directory, shared=True) as store:
+        changes = store.watch()
         store["k"] = b"v"
         assert every_read(store) == (b"v", [b"v"], math.inf, b"v")
+        assert next(changes)[:2] == (b"k", b"v")
     assert caplog.text.count("another build") == 1
 
 

@@ -185,3 +185,14 @@ def test_no_step_is_long_after_a_reader_let_go(reader):
         longest.append(max(steps))
     print(f"the longest of {len(steps)} steps takes {min(longest) / 1000:.0f} us of processor time")
     assert min(longest) < LONGEST_STEP_NS
+
+
+def test_a_pinned_root_outlives_a_commit_that_keeps_the_version():
+    tree = VersionedMap()
+    slot, before = tree.pin(), tree.bytes_in_use
+    tree.seal(1)
+    assert tree.commit(1)
+    assert tree.blocks_freed == 0
+    tree.unpin(slot)
+    tree.tidy()
+    assert tree.bytes_in_use == before

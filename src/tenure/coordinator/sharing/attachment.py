@@ -13,6 +13,7 @@ from weakref import WeakSet
 
 from tenure._core.clock import now_ns
 from tenure._store.attached import Incompatible, Reader
+from tenure._version import __version__
 from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel
 from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
 from tenure.coordinator.sharing.messages import PROTOCOL, receive, send, send_descriptors
@@ -134,9 +135,12 @@ class Attachment:
 def map_store(welcome: dict[str, Any], memory: list[Descriptor], asked_ns: int) -> Reader | None:
     """Return a reader of the member's memory, or log why there is none (rule A10). Closes the descriptors."""
     try:
-        if memory:
+        if welcome["version"] != __version__:
+            reason = f"the member runs another build of tenure, {welcome['version']}"
+        elif not memory:
+            reason = welcome["not_exported"]
+        else:
             return Reader(memory[0].fileno(), memory[1].fileno(), asked_ns)
-        reason = welcome["not_exported"]
     except (Incompatible, OSError) as error:
         reason = str(error)
     finally:

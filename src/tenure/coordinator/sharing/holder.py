@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
+from tenure._version import __version__
 from tenure.coordinator.arguments import MemberArguments
 from tenure.coordinator.member_store import open_member
 from tenure.coordinator.sharing.descriptors import hang_up, private, private_descriptors, private_pair
@@ -136,6 +137,7 @@ class Holder:
         config = self.store.engine.config
         welcome = {
             "protocol": PROTOCOL,
+            "version": __version__,
             "pid": self._pid,
             "arguments": self._arguments,
             "call_timeout_s": config.call_timeout_s,
