@@ -17,7 +17,7 @@ from tenure.coordinator import encoding, portable
 CLIENT = """
 import asyncio, concurrent.futures.thread, os, secrets, socket, sys, time
 del time.CLOCK_BOOTTIME, socket.TCP_KEEPIDLE, os.register_at_fork  # other systems lack them
-import tenure
+import dataclasses, datetime, queue, tenure
 
 with tenure.connect(sys.argv[1]) as store:
     watching = store.watch()
@@ -30,6 +30,12 @@ with tenure.connect(sys.argv[1]) as store:
         transaction["b"] = transaction["a"] + b"x"
     assert asyncio.run(store.aio.increment("a")) == 2
     assert asyncio.run(store.aio.get("a")) == store["a"] == b"2"
+    assert store.get("none", 2) == store.json["a"] == 2
+    assert store.settings("", dataclasses.make_dataclass("M", [("a", int)])).a == 2
+    assert store.limit("a", 1, per=1000) and not store.limit("a", 1, per=1000)
+    runs = queue.Queue()
+    store.every(datetime.timedelta(seconds=0.1), name="job")(runs.put)
+    assert runs.get(timeout=30).token
     try:
         store.increment("b")
     except tenure.errors.InvalidArgument as error:
