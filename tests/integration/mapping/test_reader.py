@@ -50,11 +50,11 @@ def test_lease_reads_follow_their_cell(member):
     cell = ReaderCell()
     reads = LeaseReads(None, cell)
     member.store.set("k", b"v")
-    assert reads._get_now("k", None) is UNDECIDED
+    assert reads._get_now("k", None, None) is UNDECIDED
     cell.reader = attach(member)
-    until(lambda: reads._get_now("k", None) == b"v")
+    until(lambda: reads._get_now("k", None, None) == b"v")
     member.close()
-    assert reads._get_now("k", None) is UNDECIDED
+    assert reads._get_now("k", None, None) is UNDECIDED
 
 
 def test_snapshots_keep_their_states_in_any_order_of_release(member):

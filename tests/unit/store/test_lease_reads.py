@@ -37,15 +37,15 @@ class Reads(LeaseReads):
     def call(self, *words: bytes) -> None:
         self.host.propose(encode(words), 0)
 
-    def _get_generally(self, key: object, timeout: float | None) -> str:
+    def _get_generally(self, key: object, timeout: float | None, max_age: float | None) -> str:
         return GENERAL
 
     def every(self, key: object, timeout: object = None) -> tuple[object, ...]:
         """What each call says of one key."""
         return (
             self.get(key, timeout=timeout),
-            self._get_now(key, timeout),
-            self._get_many_now([key], timeout),
+            self._get_now(key, timeout, None),
+            self._get_many_now([key], timeout, None),
             self._left_ms_now(key, timeout),
         )
 
@@ -65,7 +65,7 @@ def test_under_the_lease_they_answer(reads):
     assert reads.every(b"k") == reads.every("k", 5.0) == reads.every("k", 5) == (b"v", b"v", [b"v"], -1)
     assert reads.every("ä") == (b"", b"", [b""], -1)
     assert reads.every(b"") == (None, None, [None], None)
-    assert reads._get_many_now((b"k", "none", "k"), None) == [b"v", None, b"v"]
+    assert reads._get_many_now((b"k", "none", "k"), None, None) == [b"v", None, b"v"]
     reads.call(b"PEXPIRE", b"k", b"50000")
     assert 0 < reads._left_ms_now(b"k", None) <= 50_000
 
@@ -95,7 +95,7 @@ def test_a_key_whose_end_clocks_dispute_is_left_alone(reads):
     while reads.machine.get(b"short", settled=False) is not UNDECIDED:
         pass
     assert reads.every(b"short") == LEFT_ALONE
-    assert reads._get_many_now([b"k", b"short"], None) is UNDECIDED
+    assert reads._get_many_now([b"k", b"short"], None, None) is UNDECIDED
 
 
 class Name(str):
@@ -121,14 +121,18 @@ def test_time_limits_of_other_types_are_left_alone(reads, timeout):
 
 @pytest.mark.parametrize("keys", [b"k", "k", {"k": 1}, iter([b"k"]), None, [b"k", 7]])
 def test_what_is_no_plain_list_of_keys_is_left_alone_and_unread(reads, keys):
-    assert reads._get_many_now(keys, None) is UNDECIDED
+    assert reads._get_many_now(keys, None, None) is UNDECIDED
     if hasattr(keys, "__next__"):
         assert next(keys) == b"k"
 
 
 def test_a_collection_is_refused(reads):
     reads.call(b"RPUSH", b"list", b"1")
-    for call in (reads.get, lambda key: reads._get_now(key, None), lambda key: reads._get_many_now([key], None)):
+    for call in (
+        reads.get,
+        lambda key: reads._get_now(key, None, None),
+        lambda key: reads._get_many_now([key], None, None),
+    ):
         with pytest.raises(InvalidArgument, match="collection"):
             call(b"list")
     assert reads._left_ms_now(b"list", None) == -1
@@ -175,7 +179,7 @@ def test_no_read_is_older_than_what_was_committed_before_it_began(reads):
     def read() -> None:
         while not done.is_set():
             least = committed
-            found = reads.get(b"number"), *reads._get_many_now([b"number", "number"], None)
+            found = reads.get(b"number"), *reads._get_many_now([b"number", "number"], None, None)
             if any(one is None or int(one) < least for one in found) or found[1] != found[2]:
                 wrong.append((least, found))
 
