@@ -23,7 +23,7 @@ FLAGS = {b"flags/a": b"1", b"flags/b": b"2"}
 @contextlib.contextmanager
 def pair(folder, *, shared=False, **settings):
     """The leader and the follower of a group of two. Without the leader, the follower has only its memory."""
-    config = tenure.Config(election_timeout_s=8, fsync="never", **{"heartbeat_s": 0.03, **settings})
+    config = tenure.Config(election_timeout_s=8, **{"heartbeat_s": 0.03, **settings})
     group = {"cluster": "pair", "members": free_addresses((1, 2)), "config": config}
     with (
         tenure.open(folder / "2", member_id=2, shared=shared, redis="127.0.0.1:0", **group) as follower,
