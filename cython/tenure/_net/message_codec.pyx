@@ -21,19 +21,25 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SCALARS_BYTES = 160
-    MORE_FIELDS_BYTES = 40          # those that this build knows
+    TIME_FIELDS_BYTES = 16
+    ALL_FIELDS_BYTES = 40           # with the three fields for freshness
     MOST_FIELDS_BYTES = 4096        # a later build may have more, within reason
     TO_VOTER = 128
     ENTRY_HEADER_BYTES = 24
     SNAPSHOT_HEADER_BYTES = 24
 
 
-cdef inline uint64_t fields_bytes(uint16_t version) noexcept nogil:
-    return SCALARS_BYTES if version < 2 else SCALARS_BYTES + 4 + MORE_FIELDS_BYTES
+cdef inline uint32_t more_fields_bytes(const Message* message) noexcept nogil:
+    """The fields for freshness are left out when all are 0, which is what a reader takes for missing ones."""
+    return ALL_FIELDS_BYTES if message.instance or message.fresh_ns or message.fresh_index else TIME_FIELDS_BYTES
+
+
+cdef inline uint64_t fields_bytes(const Message* message, uint16_t version) noexcept nogil:
+    return SCALARS_BYTES if version < 2 else SCALARS_BYTES + 4 + more_fields_bytes(message)
 
 
 cdef uint64_t message_bytes(const Message* message, uint16_t version) noexcept nogil:
-    cdef uint64_t bytes = fields_bytes(version) + ENTRY_HEADER_BYTES * <uint64_t>message.entries.size
+    cdef uint64_t bytes = fields_bytes(message, version) + ENTRY_HEADER_BYTES * <uint64_t>message.entries.size
     cdef const Configuration* c
     cdef size_t i
     for i in range(message.entries.size):
@@ -69,7 +75,7 @@ cdef char* put_snapshot(char* at, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef char* message_encode(const Message* message, uint16_t version, char* into) noexcept nogil:
-    cdef char* at = into + fields_bytes(version)
+    cdef char* at = into + fields_bytes(message, version)
     cdef const Entry* entry
     cdef uint32_t payload_bytes
     cdef size_t i
@@ -98,9 +104,10 @@ cdef char* message_encode(const Message* message, uint16_t version, char* into) 
     wire_put64(into + 144, <uint64_t>message.peer_clock_ns)
     wire_put64(into + 152, <uint64_t>message.remaining_ns)
     if version >= 2:
-        wire_put32(into + SCALARS_BYTES, MORE_FIELDS_BYTES)
+        wire_put32(into + SCALARS_BYTES, more_fields_bytes(message))
         wire_put64(into + SCALARS_BYTES + 4, <uint64_t>message.time_ns)
         wire_put64(into + SCALARS_BYTES + 12, <uint64_t>message.wall_ns)
+    if version >= 2 and more_fields_bytes(message) == ALL_FIELDS_BYTES:
         wire_put64(into + SCALARS_BYTES + 20, message.instance)
         wire_put64(into + SCALARS_BYTES + 28, <uint64_t>message.fresh_ns)
         wire_put64(into + SCALARS_BYTES + 36, message.fresh_index)
@@ -219,7 +226,7 @@ cdef const char* get_more_fields(const char* at, const char* end, Message* into)
         into.time_ns = <int64_t>wire_get64(at)
     if size >= 16:
         into.wall_ns = <int64_t>wire_get64(at + 8)
-    if size >= 40:      # these three only make sense together
+    if size >= ALL_FIELDS_BYTES:      # these three only make sense together
         into.instance = wire_get64(at + 16)
         into.fresh_ns = <int64_t>wire_get64(at + 24)
         into.fresh_index = wire_get64(at + 32)

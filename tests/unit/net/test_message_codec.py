@@ -185,7 +185,7 @@ NEWER = Message("MsgApp", from_=2, to=1, term=3, time_ns=1234, wall_ns=5678, ent
 )
 def test_a_message_of_another_build_may_have_more_fields_or_fewer(fields: bytes, time_ns: int, wall_ns: int) -> None:
     encoded = encode_message(NEWER)
-    message = decode_message(encoded[:160] + fields + encoded[204:])
+    message = decode_message(encoded[:160] + fields + encoded[180:])
     assert message is not None
     assert (message.time_ns, message.wall_ns, message.entries) == (time_ns, wall_ns, NEWER.entries)
 
@@ -201,7 +201,7 @@ def test_a_peer_of_the_first_version_is_not_told_what_it_does_not_know() -> None
     message = decode_message(encoded, 1)
     assert message is not None
     assert (message.time_ns, message.wall_ns, message.entries) == (0, 0, NEWER.entries)
-    assert encoded == encode_message(NEWER)[:160] + encode_message(NEWER)[204:]
+    assert encoded == encode_message(NEWER)[:160] + encode_message(NEWER)[180:]
 
 
 def test_the_layout_is_what_the_documentation_says() -> None:

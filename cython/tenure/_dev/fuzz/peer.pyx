@@ -31,7 +31,8 @@ from tenure._raft.types cimport MAX_MEMBERS, Configuration, Message, entry_bytes
 cdef enum:
     MAX_FRAME_BYTES = 65536
     FIRST_FIELDS_BYTES = 160    # of a message, in every version
-    MORE_FIELDS_BYTES = 40      # that this build writes behind them
+    MORE_FIELDS_BYTES = 16      # that this build writes behind them
+    FRESHNESS_BYTES = 24        # follow unless they are all 0
     PREFIXES = 24               # of a frame, that are parsed as well
 
 
@@ -53,7 +54,9 @@ cdef const char* judge_message(const Message* message, const char* data, size_t 
     cdef size_t i
     cdef uint64_t memory = 0
     cdef const char* verdict = NULL
-    cdef bint of_this_build = version < 2 or wire_get32(data + FIRST_FIELDS_BYTES) == MORE_FIELDS_BYTES
+    cdef bint has_freshness = message.instance != 0 or message.fresh_ns != 0 or message.fresh_index != 0
+    cdef uint32_t more_bytes = MORE_FIELDS_BYTES + FRESHNESS_BYTES * has_freshness
+    cdef bint of_this_build = version < 2 or wire_get32(data + FIRST_FIELDS_BYTES) == more_bytes
     cdef uint64_t measured = message_bytes(message, version)
     if of_this_build and measured != size:
         return b"a decoded message is measured differently from what it was decoded from"
