@@ -9,6 +9,9 @@ BIN := $(VENV)/bin
 READY := $(VENV)/ready
 PYTEST_ARGS ?=
 
+# The tests start hundreds of Python processes. Without cached bytecode, each would compile the whole package again.
+unexport PYTHONDONTWRITEBYTECODE
+
 # What one build has translated or compiled no other does again: the tests build wheels, and members of other builds.
 export CYTHON_CACHE_DIR ?= $(CURDIR)/build/translated
 ifneq ($(shell command -v ccache),)
