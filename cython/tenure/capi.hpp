@@ -1,5 +1,5 @@
 // The C interface of tenure, for other compiled servers: a table of functions behind the capsule
-// "tenure._core.capsule.api". No library is linked: import tenure, fetch the table once, keep it for the process's life.
+// "tenure._core.capsule.api". No library is linked: import tenure, fetch the table once, keep it until the process exits.
 //
 // Rules. `tenure_import` and `tenure_fence_from_object` need the GIL (or an attached thread); everything else needs
 // neither the GIL nor a Python thread, never blocks, and may be called from any thread. A fence handle is counted: what was

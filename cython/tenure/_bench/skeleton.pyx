@@ -55,7 +55,7 @@ cdef enum:
     MAX_EPOLL = 64
     TICK_NS = 10000000
     CALL_LIMIT_NS = 5000000000
-    LOOK_NS = 100000000             # how often a caller looks whether all has failed
+    LOOK_NS = 100000000             # how often a caller checks for a failure
     WAKEUP_TOKEN = 0                # peer i has the token i + 1
 
 READ = FRAME_READ
@@ -92,7 +92,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- the loop
 
 cdef void fail(Skeleton* s, int code) noexcept nogil:
-    s.threads.failed.store(code, memory_order_relaxed)  # relaxed: callers look when their time is up
+    s.threads.failed.store(code, memory_order_relaxed)  # relaxed: callers check it when their wait times out
 
 
 cdef void put_frame(Skeleton* s, Peer* peer, uint32_t kind, uint64_t number) noexcept nogil:
@@ -414,8 +414,8 @@ cdef class SkeletonHost:
                     break
                 into[i] = clock_monotonic_ns() - begin_ns
             if code == 0:
-                skeleton_call_free(call)    # else the loop may still look at it: rather lost than used again
-        if code != 0 or s.threads.failed.load(memory_order_relaxed):  # relaxed: a verdict after the fact
+                skeleton_call_free(call)    # otherwise the loop may still use it, so leak it
+        if code != 0 or s.threads.failed.load(memory_order_relaxed):  # relaxed: only read after the run
             raise OSError(s.threads.failed.load(memory_order_relaxed) or code, "the skeleton failed")
         found = array("q")
         found.frombytes(kept)
@@ -436,7 +436,7 @@ cdef class SkeletonHost:
         with nogil:
             code = call_once(s, call, kind)
         if code != 0:
-            raise OSError(code, "the skeleton failed")  # the loop may still look at the call: it is not freed
+            raise OSError(code, "the skeleton failed")  # the loop may still use the call, so it is not freed
         skeleton_call_free(call)
 
     def close(self) -> None:

@@ -27,13 +27,13 @@ cpdef enum WaitResult:
     WAIT_REACHED = 0                                      # the index was applied
     WAIT_TIMED_OUT = 1
     WAIT_FAILED = 2                                       # the member failed or closed; see `applied_failure`
-    WAIT_INTERRUPTED = 3                                  # a signal came; look at it and call again
+    WAIT_INTERRUPTED = 3                                  # a signal arrived; handle it and call again
 
 
 # The applying thread only. An index that is not above the published one is ignored.
 cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil
 
-# Any thread. Every waiter, present and future, gets WAIT_FAILED unless what it wants was applied. The first code stays.
+# Any thread. All current and future waiters get WAIT_FAILED unless their index was applied. The first code is kept.
 cdef void applied_fail(AppliedWord* applied, int32_t code) noexcept nogil
 cdef int32_t applied_failure(AppliedWord* applied) noexcept nogil
 

@@ -1,13 +1,14 @@
 """The applied index: published by the thread that applies, awaited by threads that need an entry's effects.
 
-Waiters leave the smallest index any of them sleeps for in `lowest_wanted`, so the writer calls the kernel only when a
-waiter's index was reached, and then once for all of them: it takes the wish list (by setting it back to NOBODY_WAITS),
-moves `round` on, and wakes everyone who slept on the old round. Those whose index is still to come register again.
+Waiters record the smallest awaited index in `lowest_wanted`. The writer makes a system call only when that index is
+reached, and then one for all waiters: it resets `lowest_wanted` to NOBODY_WAITS, increments `round`, and wakes the
+threads that sleep on the old round. Waiters whose index is not reached yet register again.
 
-Why no wake-up is lost. A waiter (1) reads `round`, (2) registers its wish, (3) looks at the index, (4) sleeps unless `round`
-moved. The writer (a) stores the index, (b) reads the wish list, (c) takes it, (d) moves `round`, (e) wakes. Steps 2, 3, a
-and b are sequentially consistent: either b sees the wish, or 3 sees the index. A wish registered between b and c is taken
-unseen, but then d comes after 1, and 4 does not sleep. A wish registered after c stands for the next publication.
+Why no wakeup is lost. A waiter (1) reads `round`, (2) registers its index, (3) reads the applied index, and (4) sleeps
+unless `round` has changed. The writer (a) stores the applied index, (b) reads `lowest_wanted`, (c) resets it, (d)
+increments `round`, and (e) wakes. Steps 2, 3, a and b are sequentially consistent: either b sees the registration, or 3
+sees the index. A registration between b and c is erased unseen, but then d comes after 1, so 4 does not sleep. A
+registration after c counts for the next publication.
 """
 
 cimport cython
@@ -44,7 +45,7 @@ cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil:
 
 cdef void applied_fail(AppliedWord* applied, int32_t code) noexcept nogil:
     cdef int32_t alive = 0
-    # seq_cst: a waiter registers and then looks here, as it does with the index
+    # seq_cst: a waiter registers and then reads this, as it does the index
     applied.failure.compare_exchange_strong(alive, code if code != 0 else -1, memory_order_seq_cst)
     wake_all(applied)
 
@@ -66,7 +67,7 @@ cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadli
         round = applied.round.load(memory_order_acquire)
         # relaxed: a guess that the swap corrects
         lowest = applied.lowest_wanted.load(memory_order_relaxed)
-        # seq_cst: step 2. A wish that stands already is written again, for the same place in the order
+        # seq_cst: step 2. An unchanged value is still written, to take its place in the total order
         while not applied.lowest_wanted.compare_exchange_weak(lowest, min(lowest, index), memory_order_seq_cst):
             pass
         # seq_cst: step 3

@@ -26,7 +26,7 @@ struct BlobBlock {
 };
 
 constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
-// What a blob needs in a block beside its bytes, at most.
+// The most that a blob needs in a block in addition to its bytes.
 constexpr size_t BLOB_ROOM_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
 
 // A new blob of `size` bytes with one reference, or null without memory. `bytes` may be null: the caller fills it in.
@@ -50,7 +50,7 @@ inline BlobBlock* blob_block_new(size_t room) noexcept {
     return memory == nullptr ? nullptr : new (memory) BlobBlock{{1}, 0, sizeof(BlobBlock)};
 }
 
-// The maker, before anybody else knows the block or a blob of it.
+// Only for the block's creator, before it shares the block or any of its blobs.
 inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) noexcept {
     char* at = reinterpret_cast<char*>(block) + block->used + sizeof(uint64_t);
     const uint64_t distance = block->used + sizeof(uint64_t);

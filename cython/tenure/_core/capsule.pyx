@@ -1,6 +1,6 @@
 """The table behind `tenure.capi`: one static struct of functions, published as the capsule `api`.
 
-Filled once when the module is imported and constant afterwards, so any thread may use it for the life of the process.
+It is filled at import and constant afterwards, so any thread may use it until the process exits.
 """
 
 from cpython.pycapsule cimport PyCapsule_New

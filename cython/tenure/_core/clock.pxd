@@ -10,6 +10,6 @@ cdef extern from "tenure/_core/clock.hpp" namespace "tenure" nogil:
 
     int64_t clock_now_ns() noexcept                       # the lease clock; 0 = cannot be read = no lease
     int64_t clock_monotonic_ns() noexcept                 # the clock of timeouts and waits
-    int64_t clock_monotonic_coarse_ns() noexcept          # the same as it stood some milliseconds ago at most; cheap
+    int64_t clock_monotonic_coarse_ns() noexcept          # the same clock, cheaper and at most a few milliseconds old
     int64_t clock_wall_ms() noexcept                      # milliseconds since 1970; 0 = cannot be read
     int64_t clock_granularity_ns() noexcept               # the step of the lease clock; 0 = unknown

@@ -12,5 +12,5 @@ cdef class ClosableFence:
 
 cdef inline bint covers(ClosableFence closable) noexcept:
     """Whether the lease covers this instant, as `fence` says; what is read afterwards is as new as the applied index."""
-    # relaxed: a read that begins after `close` has returned is ordered behind it already
+    # relaxed: a read that begins after `close` has returned is already ordered after it
     return not closable.closed.load(memory_order_relaxed) and fence(closable.fence.lease, closable.fence.applied) >= 0

@@ -1,7 +1,7 @@
-"""What a host asks of a state machine whose leader decides: requests in, answers out, and what they changed for the log.
+"""The interface of a state machine whose requests are evaluated on the leader, so that the log carries only effects.
 
-Such a machine is given *requests* where it leads, one at a time, each evaluated against everything that was evaluated before
-it, and *entries*, which say what came of them, everywhere (`StateMachine.apply`). See docs/design/0007-evaluation.md.
+On the leader, such a machine evaluates *requests* one at a time, each against the results of all earlier ones. On every
+member, it applies the resulting *entries* (`StateMachine.apply`). See docs/design/0007-evaluation.md.
 
 All functions run on the host's loop thread. `self` is the state machine's. Instants are the group's time in milliseconds
 (_raft/group_time.pyx); the date, which is Unix time, is that plus an offset which the machine keeps in its state.
@@ -13,61 +13,61 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 
 cdef enum EvaluationCode:
-    EVALUATION_DONE = 0         # `answer` says what came of it, be it a refusal
-    EVALUATION_BLOCKED = 1        # nothing was changed and nothing answered: it may be made again when `woken` names its ticket
-    EVALUATION_PAUSED = 2       # it is not over: `resume`, until it is. Nothing else is evaluated meanwhile; see `beside`
-    EVALUATION_MALFORMED = 3    # no request of this machine's: nothing was changed
-    EVALUATION_NO_MEMORY = 4    # ... for the answer, or for what is evaluated: nothing was changed
+    EVALUATION_DONE = 0         # `answer` has the result, which may be an error reply
+    EVALUATION_BLOCKED = 1        # nothing changed, no answer yet: evaluate it again when `woken` returns its ticket
+    EVALUATION_PAUSED = 2       # unfinished: call `resume`. Meanwhile nothing else is evaluated; see `beside`
+    EVALUATION_MALFORMED = 3    # not a valid request for this machine: nothing was changed
+    EVALUATION_NO_MEMORY = 4    # out of memory for the answer or the changes: nothing was changed
     EVALUATION_TOO_LARGE = 5    # it would make a value above the limit: nothing was changed
 
 cdef struct Evaluation:
     # Builds differ in what they understand: the highest kind of change that this one knows, 1 to 255.
     uint32_t kinds
-    # Every member knows the kinds of changes up to this one: they may stand in the log. Until it is told only those may that
-    # every build knows.
+    # Every member knows the kinds of changes up to `kinds`, so they may be logged. Until this is called, only the kinds
+    # that every build knows are allowed.
     void (*agree)(void* self, uint32_t kinds) noexcept nogil
     # Whether this build knows everything in an entry. Asked when it could not be applied.
     bint (*understands)(const void* self, const char* entry, uint32_t size) noexcept nogil
-    # Before anything else: above `max_bytes` the machine refuses what would make it larger, UINT64_MAX: there is no limit; and
-    # it makes no single value of more than `max_value_bytes`.
+    # Called first. Above `max_bytes` (UINT64_MAX: no limit) the machine refuses to grow. No single value may exceed
+    # `max_value_bytes`.
     void (*limit)(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil
-    # On any member: the group's time is this machine's lease clock and so many nanoseconds.
+    # On any member: the group's time is this machine's lease clock plus `ahead_ns`.
     void (*clock)(void* self, int64_t ahead_ns) noexcept nogil
     # On any member: the state holds everything that was committed before the lease clock showed `fresh_ns` (0: unknown), and
     # that clock advances by at least `slowest_rate` seconds a second. See _raft/freshness.pyx.
     void (*fresh)(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil
-    # Of the committed state: the time that it has reached, and the offset of the date.
+    # Returns the committed state's time and date offset.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
-    # As leader, about once a second: what the voters' wall clocks say. The machine moves the date when that differs for long.
+    # On the leader, about once a second: the voters' wall clock. The machine moves the date if they differ for long.
     void (*date)(void* self, int64_t now_ms, int64_t wall_ms) noexcept nogil
-    # This member leads in `term`, and everything that it inherited, up to `applied`, is applied: evaluation begins.
+    # Begins evaluation: this member leads in `term`, and has applied all inherited entries, up to `applied`.
     void (*lead)(void* self, uint64_t term, uint64_t applied) noexcept nogil
-    # It leads no more, or hands over: forget every result that is not committed, and every blocked request.
+    # The member has lost leadership or is handing over: forget all uncommitted results and blocked requests.
     void (*follow)(void* self) noexcept nogil
-    # An EvaluationCode. `ticket`: the host's name for this request, never 0, in order of arrival.
+    # Evaluates a request and returns an EvaluationCode. `ticket` identifies it; tickets increase and are never 0.
     int (*evaluate)(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
-    # Goes on with the request that paused, for about a millisecond. `give_up`: it ends now, and nothing of it stays.
+    # Continues the paused request for about a millisecond. With `give_up`, aborts it and undoes its changes.
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
-    # While a request is paused: whether another can be answered at once, since it changes nothing and asks for nothing that the
-    # log has to confirm (it ends the one that is paused, or is told to come later). False: it waits, too.
+    # While a request is paused: tries to answer another one that changes nothing and needs no confirmation by the log (it
+    # kills the paused request, or gets a "busy" reply). False: it has to wait.
     bint (*beside)(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
-    # A request that waits, and that may find what it waits for by now, or has waited long enough; it is evaluated again, or
-    # forgotten. 0: there is none.
+    # The ticket of a blocked request that may now succeed or has timed out; 0 if none. The host evaluates it again or
+    # forgets it.
     uint64_t (*woken)(void* self, int64_t now_ms) noexcept nogil
-    # The instant at which one of them will have waited long enough; INT64_MAX: none, ever.
+    # When the next blocked request times out; INT64_MAX: never.
     int64_t (*patience_ms)(const void* self) noexcept nogil
-    # Nobody waits for this one any more.
+    # The caller of this blocked request has given up.
     void (*forget)(void* self, uint64_t ticket) noexcept nogil
-    # What was changed since the last entry, for the log; null when that is nothing, or (`failed`) without memory.
+    # The changes since the last entry, for the log. Null if there are none, or (with `failed`) without memory.
     Blob* (*entry)(void* self, bint* failed) noexcept nogil
-    # How many bytes that would be by now.
+    # The current size of that entry.
     uint64_t (*entry_bytes)(const void* self) noexcept nogil
-    # The log took it under this index. False without memory: the member stops.
+    # The log accepted the entry at this index. False without memory: the member stops.
     bint (*logged)(void* self, uint64_t index) noexcept nogil
-    # It did not: everything evaluated since the last entry that it took is undone.
+    # The log refused the entry: undo everything evaluated since the last accepted one.
     void (*refused)(void* self) noexcept nogil
-    # Evaluates the removal of some of what has ended by now. True: there is more.
+    # Evaluates the removal of some expired keys. True: there are more.
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
     # The instant at which `collect` has something to do next; INT64_MAX: never, as things stand.
     int64_t (*due_ms)(const void* self) noexcept nogil

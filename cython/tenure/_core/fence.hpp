@@ -1,7 +1,7 @@
 // The fence of a lease read: after it says yes, data read by the same thread is at or past a legal point of the group's
 // history. Any thread, no lock, no call into Python. One check serves one call: never keep its answer for a later call.
 //
-// A `FenceHandle` ties the two words of one member together, counted, for those who keep a fence across threads.
+// A `FenceHandle` ties the two words of one member together, counted, for callers that keep a fence across threads.
 #pragma once
 #include <atomic>
 #include <cstdint>

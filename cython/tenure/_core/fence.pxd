@@ -1,4 +1,4 @@
-"""The fence of a lease read; see `fence.hpp`. Any thread."""
+"""The fence of a lease read: checks the lease and returns the applied index. Any thread; defined in `fence.hpp`."""
 
 from libc.stdint cimport int64_t
 

@@ -42,7 +42,7 @@ cdef class Fence:
 
 @cython.final
 cdef class FencedRead:
-    """A fence, and the slower way for when it does not hold: `lease_read` as one compiled call."""
+    """A fence with a fallback for when the lease is not valid, so that `lease_read` is one compiled call."""
 
     def __cinit__(self, Fence fence not None, fall_back not None):
         """
@@ -54,7 +54,7 @@ cdef class FencedRead:
 
     @cython.annotation_typing(False)                      # as above
     def lease_read(self, *, timeout=None) -> int:
-        """By the lease where it holds, else what the slower way says; the applied index."""
+        """Fence a read by the lease if it is valid, else by the fallback. Returns the applied index."""
         cdef int64_t index = fence(self.fence.lease, self.fence.applied)
         return self.fall_back(timeout=timeout) if index < 0 else index
 

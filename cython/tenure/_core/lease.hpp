@@ -123,7 +123,7 @@ constexpr uint64_t lease_expiry_units(int64_t until_ns) noexcept {
 // Whether a word that was read as `word` covers the instant `now_ns`. A clock that failed reads 0 and is never covered.
 #ifdef TENURE_WITHOUT_EXPIRY_CHECK
 // UNSAFE, and only ever built by the test that must find stale reads without the check (tests/faults/): a lease, once
-// given, lasts until somebody withdraws it. setup.py keeps such a build out of every package.
+// given, lasts until it is withdrawn. setup.py keeps such a build out of every package.
 constexpr bool lease_covers(uint64_t word, int64_t now_ns) noexcept { return now_ns > 0 && lease_expiry_of(word) != 0; }
 #else
 constexpr bool lease_covers(uint64_t word, int64_t now_ns) noexcept {
@@ -154,7 +154,7 @@ inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation
     // relaxed: only a guess; the swap below decides on the value it really replaces
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (lease_generation_of(seen) == generation && lease_expiry_of(seen) < expiry) {
-        // release: a thread that reads the word sees what made the lease true; relaxed on failure: the loop looks again
+        // release: a thread that reads the word sees what made the lease true; relaxed on failure: the loop retries
         if (lease->word.compare_exchange_weak(seen, lease_pack(generation, expiry), std::memory_order_release,
                                               std::memory_order_relaxed))
             return true;
@@ -168,7 +168,7 @@ inline void lease_invalidate(LeaseWord* lease) noexcept {
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (seen != LEASE_CLOSED) {
         // acq_rel: a reader of the new generation sees what came before it; the role change and the replies that
-        // follow are published by release stores, which cannot pass this swap. relaxed on failure: the loop looks again
+        // follow are published by release stores, which cannot pass this swap. relaxed on failure: the loop retries
         if (lease->word.compare_exchange_weak(seen, lease_pack(lease_next_generation(lease_generation_of(seen)), 0),
                                               std::memory_order_acq_rel, std::memory_order_relaxed))
             return;

@@ -43,8 +43,8 @@ cdef class Lease:
     def extend(self, int64_t until_ns, uint32_t generation) -> bool:
         """Move the end to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
 
-        Changes nothing and returns False when `generation` is no longer current, the lease is closed, or an end at least
-        as late stands already. Sample `generation` before the operation that proves the quorum.
+        Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry is
+        already at least as late. Sample `generation` before the operation that proves the quorum.
         """
         return lease_extend(self.word, until_ns, generation)
 

@@ -1,4 +1,4 @@
-// The layout of the bounded queue of `queue.pyx`, and its life: allocation is what Cython cannot align by itself.
+// The layout of the bounded queue of `queue.pyx`, and its allocation, which Cython cannot align by itself.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -36,7 +36,7 @@ inline bool queue_open(Queue* queue, uint64_t capacity) noexcept {
     return true;
 }
 
-// Frees the cells, not what the items point to; nobody may use the queue any more.
+// Frees the cells, not what the items point to; no thread may use the queue any more.
 inline void queue_free(Queue* queue) noexcept {
     delete[] queue->cells;
     queue->cells = nullptr;

@@ -1,4 +1,4 @@
-"""A bounded queue of pointers: any number of pushing threads, one popping thread. Nobody ever blocks in it."""
+"""A bounded, non-blocking queue of pointers, for any number of producers and one consumer."""
 
 from libc.stdint cimport uint64_t
 from libcpp.atomic cimport atomic
@@ -18,7 +18,7 @@ cdef extern from "tenure/_core/queue.hpp" namespace "tenure" nogil:
         uint64_t mask
 
     bint queue_open(Queue* queue, uint64_t capacity) noexcept     # rounded up to a power of two; False without memory
-    void queue_free(Queue* queue) noexcept                        # when nobody uses it any more
+    void queue_free(Queue* queue) noexcept                        # once no thread uses it
 
 
 cdef enum PushResult:
@@ -39,7 +39,7 @@ cdef void queue_close(Queue* queue) noexcept nogil
 # The consumer. True when the queue is closed and everything ever pushed was popped.
 cdef bint queue_drained(Queue* queue) noexcept nogil
 
-# Any thread: positions filled or being filled and not yet taken; exact when nobody pushes or pops.
+# Any thread: positions filled or being filled and not yet taken; exact when no thread pushes or pops.
 cdef size_t queue_size(Queue* queue) noexcept nogil
 cdef size_t queue_capacity(Queue* queue) noexcept nogil
 

@@ -84,7 +84,7 @@ cdef bint queue_drained(Queue* queue) noexcept nogil:
 
 
 cdef size_t queue_size(Queue* queue) noexcept nogil:
-    # relaxed: a number for people; a pair of loads that do not fit each other is cut to the legal range
+    # relaxed: statistics; an inconsistent pair of loads is clamped to the valid range
     cdef uint64_t head = queue.head.load(memory_order_relaxed)
     cdef uint64_t tail = queue.tail.load(memory_order_relaxed) & ~QUEUE_CLOSED_BIT
     return <size_t> min(max(<int64_t> (tail - head), 0), <int64_t> (queue.mask + 1))

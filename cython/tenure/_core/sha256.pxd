@@ -1,4 +1,4 @@
-"""SHA-256 (FIPS 180-4), and codes that prove who wrote a text (HMAC, FIPS 198-1). Any thread; nothing is allocated."""
+"""SHA-256 (FIPS 180-4) and HMAC (FIPS 198-1). Any thread; nothing is allocated."""
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 
@@ -18,7 +18,7 @@ cdef struct HmacKey:
 
 cdef void sha256_begin(Sha256* hash) noexcept nogil
 cdef void sha256_add(Sha256* hash, const char* bytes, size_t size) noexcept nogil
-cdef void sha256_end(Sha256* hash, char* into) noexcept nogil       # SHA256_LETTERS, lower case; it takes nothing more
-cdef void sha256_text(const char* bytes, size_t size, char* into) noexcept nogil        # all of these
+cdef void sha256_end(Sha256* hash, char* into) noexcept nogil       # writes SHA256_LETTERS lower-case digits; final
+cdef void sha256_text(const char* bytes, size_t size, char* into) noexcept nogil        # begin, add and end in one call
 cdef void hmac_begin(HmacKey* key, const char* secret) noexcept nogil       # of SHA256_BYTES
 cdef void hmac_end(const HmacKey* key, Sha256* inner, char* into) noexcept nogil        # as sha256_end

@@ -1,4 +1,4 @@
-"""See `sha256.pxd`."""
+"""Implements SHA-256 and HMAC-SHA-256 without allocation, for checking request signatures."""
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset

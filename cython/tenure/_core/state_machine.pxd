@@ -1,8 +1,7 @@
-"""What a host asks of a compiled state machine.
+"""The interface between a host and a compiled state machine.
 
-The functions run on the thread that applies, one at a time, except where it says otherwise. `lead` is optional (null). Those of
-the last group are optional, all or none of them: a machine without them takes no snapshots, so the log of its group is never
-compacted and grows for ever. State machines written in Python are such machines.
+The functions run on the applying thread, one at a time, unless noted otherwise. The dump and load functions are optional,
+all or none. A machine without them takes no snapshots, so its group's log is never compacted.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -13,10 +12,10 @@ from tenure._core.vec cimport Vec
 
 
 cdef enum MachineCode:
-    MACHINE_OK = 0              # of dump_read: there is more
-    MACHINE_END = 1             # of dump_read: that was all
+    MACHINE_OK = 0              # from dump_read: there is more
+    MACHINE_END = 1             # from dump_read: the dump is complete
     MACHINE_NO_MEMORY = 2
-    MACHINE_MALFORMED = 3       # of load_feed and load_end: not the bytes of a dump
+    MACHINE_MALFORMED = 3       # from load_feed and load_end: the dump is invalid
 
 
 cdef struct StateMachine:
@@ -26,23 +25,23 @@ cdef struct StateMachine:
     bint (*apply)(void* self, uint64_t index, uint64_t term, const char* command, uint32_t size, Blob** result) noexcept nogil
     uint64_t (*hash)(void* self) noexcept nogil         # of everything applied so far; equal on all members at one index
     void (*release)(void* self) noexcept nogil
-    # Optional (null): its leader decides. What is proposed are requests then, and `apply` gets what came of them.
+    # Optional. If set, the leader evaluates proposals as requests, and `apply` receives their effects.
     const Evaluation* evaluation
 
-    # A dump is the state between two entries, as bytes. It stays what it was while apply goes on, and keeps what it needs
+    # Begins a dump: the state between two entries, as bytes. It is unaffected by later entries, and keeps what it needs
     # alive. Null without memory, or while another dump of this machine is open.
     void* (*dump_begin)(void* self) noexcept nogil
-    # Appends about `goal_bytes` to `out`. A MachineCode; after any but MACHINE_OK the dump is over. `dump_read`, `dump_close`
-    # may run on any one thread, beside apply.
+    # Appends about `goal_bytes` to `out`. A MachineCode; after any but MACHINE_OK the dump is over. `dump_read`,
+    # `dump_close` may run on any one thread, concurrently with apply.
     int (*dump_read)(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
     void (*dump_close)(void* dump) noexcept nogil
-    # A load builds the state of a dump beside the machine, on any one thread; pieces come in order, cut anywhere. Null without
-    # memory.
+    # A load builds a dump's state separately from the machine, on any one thread. Pieces arrive in order and may be split
+    # anywhere. Null without memory.
     void* (*load_begin)(void* self) noexcept nogil
     int (*load_feed)(void* load, const char* bytes, size_t size) noexcept nogil
-    int (*load_end)(void* load) noexcept nogil          # whether all of it came and is sound; nothing is adopted yet
-    # The thread that applies, or before there is one: replaces everything the machine holds. Bounded work: what it held before
-    # may be left in the load, to go with it.
+    int (*load_end)(void* load) noexcept nogil          # checks that the dump is complete and valid; adopts nothing yet
+    # Replaces the machine's state, on the applying thread or before it starts. To bound the work, the old state may be
+    # left in the load and freed with it.
     int (*load_adopt)(void* self, void* load) noexcept nogil
     void (*load_close)(void* load) noexcept nogil       # on any one thread; may take long
 
@@ -51,4 +50,4 @@ cdef class NativeMachine:
     """A compiled state machine on its way into a host; see `state_machine.pyx`."""
     cdef StateMachine machine       # self null once a host has taken it over
     cdef bint is_taken(self) noexcept
-    cdef StateMachine take(self)    # the taker calls release; `self` null: somebody has taken it before
+    cdef StateMachine take(self)    # the caller must release it; `self` is null if it was already taken

@@ -1,4 +1,4 @@
-"""The carrier of a compiled state machine from Python, where it is made, to the host that runs it.
+"""`NativeMachine`: carries a compiled state machine from Python, which creates it, to the host that runs it.
 
 A subclass fills in `machine`; a host takes the functions and what they own, once. The object may live on as the Python
 edge of its state, but it no longer runs or releases anything. Any Python thread; `take` belongs to the host's constructor, and

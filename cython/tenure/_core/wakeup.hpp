@@ -11,7 +11,7 @@ struct Wakeup {
 };
 
 struct LoopWakeup {
-    alignas(64) std::atomic<uint32_t> armed;   // 1 = the loop is about to sleep or sleeps: somebody must write
+    alignas(64) std::atomic<uint32_t> armed;   // 1 = the loop is about to sleep or sleeps: a notifier must write
     int descriptor = -1;                       // set once by loop_wakeup_open
 };
 

@@ -1,7 +1,7 @@
 """Waking a thread: `Wakeup` for one that sleeps on a futex, `LoopWakeup` for one that sleeps in epoll.
 
-Both belong to one sleeping thread; any thread may notify. A notification that comes while nobody sleeps is kept (once), and
-costs no system call. What the notifier did before it notified is visible to the sleeper afterwards.
+Both belong to one sleeping thread; any thread may notify. A notification that comes while the thread is awake is kept
+(once), and costs no system call. What the notifier did before it notified is visible to the sleeper afterwards.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -29,7 +29,7 @@ cdef bint wakeup_wait(Wakeup* wakeup, int64_t deadline_ns) noexcept nogil
 cdef int loop_wakeup_open(LoopWakeup* wakeup) noexcept nogil
 cdef void loop_wakeup_close(LoopWakeup* wakeup) noexcept nogil
 
-# The owner, in this order: arm; look at the queues once more; sleep only if they are empty; disarm.
+# The owner, in this order: arm; check the queues once more; sleep only if they are empty; disarm.
 cdef void loop_wakeup_arm(LoopWakeup* wakeup) noexcept nogil
 cdef void loop_wakeup_disarm(LoopWakeup* wakeup) noexcept nogil
 

@@ -1,10 +1,9 @@
 """The two wakeups: a binary semaphore on a futex word, and an eventfd that is written only when its loop sleeps.
 
-A hand-over to a sleeping thread is the dearest thing on the request path, so a thread that is awake is never woken: both
-protocols let the sleeper say that it is going to sleep, and the notifier look at that with a read-modify-write. The two
-read-modify-writes on one word have an order. If the notifier's came first, the sleeper's acquires it, and the look at the
-queues that follows finds the work; if the sleeper's came first, the notifier sees that it must wake. No third case exists,
-and no fence is needed.
+Waking a thread is the most expensive step of a request, so a thread that is awake is never woken. In both protocols the
+sleeper announces that it will sleep, and the notifier checks that, each with a read-modify-write on the same word. These
+two operations are ordered. If the notifier's comes first, the sleeper acquires it and then finds the work in its queues.
+Otherwise the notifier sees that it must wake the sleeper. No fence is needed.
 """
 
 from libc.stdint cimport uint64_t
@@ -62,7 +61,7 @@ cdef void loop_wakeup_arm(LoopWakeup* wakeup) noexcept nogil:
 
 cdef void loop_wakeup_disarm(LoopWakeup* wakeup) noexcept nogil:
     # acq_rel, and an exchange: a plain store would cut the chain of read-modify-writes through which the next arming
-    # acquires the work of those who notified before this point and found the loop unarmed
+    # acquires the work of threads that notified before this point and found the loop unarmed
     wakeup.armed.exchange(0, memory_order_acq_rel)
 
 
@@ -75,7 +74,7 @@ cdef void loop_wakeup_drain(LoopWakeup* wakeup) noexcept nogil:
 
 cdef bint loop_wakeup_notify(LoopWakeup* wakeup) noexcept nogil:
     cdef uint64_t one = 1
-    # acq_rel: orders the notifier's work before the loop's next look; of several notifiers only the first writes
+    # acq_rel: orders the notifier's work before the loop's next check; of several notifiers only the first writes
     if wakeup.armed.exchange(0, memory_order_acq_rel) == 0:
         return False
     # a full counter (EAGAIN) is readable, and that is all that is wanted

@@ -101,7 +101,7 @@ cdef class LeaseStorm:
                 lease_invalidate(word)
                 if lease_generation(word) != before + 1:
                     bad += 1
-                # release: who reads the mark also sees the invalidation
+                # release: a thread that reads this also sees the invalidation
                 self.oldest_legal.store(before + 1, memory_order_release)
                 if i % 16 == 0:
                     sched_yield()
@@ -130,7 +130,7 @@ cdef class LeaseStorm:
         return bad
 
     def read(self, int64_t count) -> int:
-        """Words never go back: neither the generation, nor the end within one; no end is one that nobody asked for."""
+        """Check that neither the generation nor its expiry ever decreases, and that every expiry was requested."""
         cdef LeaseWord* word = self.lease.word
         cdef int64_t _i, bad = 0
         cdef uint64_t seen, last = 0

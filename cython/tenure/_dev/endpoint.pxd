@@ -1,4 +1,4 @@
-"""One host's transport with an epoll of its own; see `endpoint.pyx`."""
+"""Declares `Endpoint`: a transport with its own epoll loop, for tests."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

@@ -353,7 +353,7 @@ cdef class Endpoint:
 def encode_message(Message message not None, uint16_t version=PROTOCOL_VERSION_MAX) -> bytes:
     """A message as it stands in a frame of that version of the protocol."""
     cdef uint64_t count = message_bytes(&message.c, version)
-    cdef bytes encoded = bytes(count) if count else b""     # a fresh object that nobody else sees yet
+    cdef bytes encoded = bytes(count) if count else b""     # a fresh object, not shared yet
     cdef char* end = message_encode(&message.c, version, <char*>encoded)
     if <uint64_t>(end - <char*>encoded) != count:
         raise SystemError("message_bytes and message_encode disagree")

@@ -1,4 +1,4 @@
-"""Commands without a server: replies as bytes, from a store by hand. For tests that put them beside a real server's."""
+"""Runs Redis commands without a server and returns the raw replies, for tests that compare them with a real Redis."""
 
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -21,7 +21,7 @@ import tenure._redis.commands.every  # no-cython-lint: every command is in the t
 
 @cython.final
 cdef class RedisByHand:
-    """A leader that commits every unit at once, and a follower that applies what the leader wrote down."""
+    """A leader that commits every write at once, and a follower that applies the leader's entries."""
     cdef Store* leader
     cdef Store* follower
     cdef readonly uint64_t index        # of the last entry
@@ -71,7 +71,7 @@ cdef class RedisByHand:
         return 0
 
     cdef bint answer(self, Call* c, bint as_atomic_write, int64_t most_pauses) noexcept nogil:
-        """Whether it was a unit."""
+        """Returns whether it ran as an atomic write."""
         cdef const Root* root
         cdef int32_t slot
         cdef bint done
@@ -91,9 +91,10 @@ cdef class RedisByHand:
     def call(
             self, *words, uint32_t database=0, int32_t protocol=2, int64_t now_ms=0, bint as_atomic_write=False,
             int64_t most_pauses=-1, uint32_t times=1) -> bytes:
-        """The reply to one request. What only reads is read from the committed state, unless it must be a unit, or
-        `as_atomic_write`. One that pauses is resumed until it ends, or given up after `most_pauses`. One that changes nothing
-        may be made several `times`, and `spent_ns` says how long they took."""
+        """The reply to one request. What only reads is read from the committed state, unless it must be an atomic write,
+        or `as_atomic_write`. One that pauses is resumed until it ends, or given up after `most_pauses`. One that changes
+        nothing may be made several `times`, and `spent_ns` says how long they took.
+        """
         cdef Call c
         cdef Vec[char] reply
         cdef Key* arguments = <Key*>malloc(len(words) * sizeof(Key) + 1)

@@ -1,6 +1,6 @@
 """One database's tree with its versions as a Python object, and loops at full speed: for tests and benchmarks.
 
-One thread changes a `VersionedMap`; `find_ns` and `watch_rounds` may run on others beside it.
+One thread changes a `VersionedMap`; `find_ns` and `watch_rounds` may run concurrently on others.
 """
 
 cimport cython
@@ -214,7 +214,7 @@ cdef class VersionedMap:
         return 0
 
     def put(self, bytes key not None, bytes value not None) -> bytes | None:
-        """The value before, as one unit."""
+        """Set a key in one atomic write, and return its old value."""
         cdef Item* old
         self.begin(len(key) + len(value) + 64)
         old = tree_put(
@@ -227,7 +227,7 @@ cdef class VersionedMap:
         return before
 
     def remove(self, bytes key not None) -> bytes | None:
-        """The value that was there, as one unit."""
+        """Remove a key in one atomic write, and return its value."""
         cdef Item* old
         self.begin(0)
         old = tree_remove(self.versions, &self.versions.head.databases[0].keys, key_of(key))
@@ -331,7 +331,7 @@ cdef class VersionedMap:
         return held
 
     def pin(self) -> int:
-        """Be a reader that looks at the committed state until `unpin`, which wants what this returns."""
+        """Pin the committed state as a reader. Pass the result to `unpin`."""
         cdef int32_t slot
         versions_pin(self.versions, &slot)
         return slot
@@ -340,7 +340,7 @@ cdef class VersionedMap:
         versions_unpin(self.versions, slot)
 
     def tidy(self, uint32_t limit=1000) -> bool:
-        """Free what nobody can look at any more, in steps; whether more is left."""
+        """Free up to `limit` blocks that no reader can reach. Returns whether more are left."""
         return versions_tidy(self.versions, limit)
 
     @property

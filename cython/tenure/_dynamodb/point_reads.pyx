@@ -1,10 +1,10 @@
-"""GetItem in its plainest form: from the bytes of a request to the bytes of its answer with little Python between them.
+"""The compiled fast path for plain GetItem requests, from request bytes to response bytes.
 
-Most reads ask for one whole item by its key, in a request that came in one piece with nothing unusual in it. Those are
-answered here. Whatever is written in another way, is refused, or has to be waited for is None here and goes the general way,
-which knows all of HTTP, JSON and DynamoDB. So nobody sees which way a request went:
+Most reads ask for one whole item by its key, in an ordinary request that arrives in one piece. Those are answered here.
+For anything unusual, invalid or blocking, the result is None and the general path in Python takes over. Clients cannot
+tell the difference:
 
-    answer(request) is None  or  answer(request) == what the general way answers, but for the request's id
+    answer(request) is None  or  answer(request) == what the general path answers, but for the request's id
 """
 
 cimport cython
@@ -52,7 +52,7 @@ cdef struct Request:
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef inline bint takes(Request* r, const char* word) noexcept nogil:
-    """Whether `word` comes next; then it is behind."""
+    """Consume `word` if it comes next. Returns whether it did."""
     cdef Py_ssize_t size = strlen(word)
     if r.end - r.at < size or memcmp(r.at, word, size) != 0:
         return False
@@ -106,13 +106,13 @@ cdef bint read_header(Request* r) noexcept nogil:
         return True
     if says(name, b"connection"):
         return says(value, b"keep-alive")
-    # These change what the bytes mean, or who may have the answer.
+    # These headers change what the bytes mean, or whether the client may have the answer.
     return not (says(name, b"transfer-encoding") or says(name, b"expect") or says(name, b"upgrade") or says(name, b"origin")
                 or says(name, b"proxy-connection"))
 
 
 cdef bint read_head(Request* r) noexcept nogil:
-    """False, as of all that read: not in the plain form."""
+    """Like all read functions here, returns False if the input is not in the plain form."""
     if not takes(r, b"POST / HTTP/1.1\r\n"):
         return False
     while not takes(r, b"\r\n"):
@@ -227,7 +227,7 @@ cdef class PointReads:
         self.name = os.urandom(NAMED_DIGITS // 2).hex().upper().encode()
 
     def answer(self, bytes data not None):
-        """The answer to a request that is all of `data`. None: the general way knows."""
+        """Answer a request that fills `data`, or return None to leave it to the general path."""
         cdef Request r
         cdef Layout layout
         cdef bytes place, body

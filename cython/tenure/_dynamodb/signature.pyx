@@ -1,7 +1,7 @@
-"""`Signatures`: Signature Version 4 of the most frequent requests, checked with what was found out for those before.
+"""`Signatures`: a fast check of Signature Version 4 for common requests, using cached signing keys.
 
-It accepts no request that the general way, `tenure.adapters.dynamodb.signature`, refuses. Where it does not accept one, the
-general way decides and words the refusal; so every odd form of a header may be left to it.
+It accepts no request that the general path, `tenure.adapters.dynamodb.signature`, refuses. Where it does not accept one,
+the general path decides and words the refusal; so every odd form of a header may be left to it.
 
 What belongs to an access key, a day, a region and a service is derived once; so is the time that a second's name means. Only
 what came with a right signature is kept, so strangers can neither fill these caches nor clear them. Each request asks the

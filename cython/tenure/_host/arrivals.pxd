@@ -1,4 +1,4 @@
-"""A host's way to hear its peers; see `arrivals.pyx`."""
+"""Starts a host's listener for peers, whose messages `arrivals.pyx` dispatches."""
 
 from tenure._host.host_state cimport Host
 from tenure._net.transport cimport TransportConfig

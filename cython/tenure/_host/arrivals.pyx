@@ -1,4 +1,4 @@
-"""What comes from peers, handed to the part of the host that it is for. The loop's thread, called back by its transport."""
+"""Dispatches messages from peers to the parts of the host. The transport calls it on the loop thread."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
@@ -38,7 +38,7 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
     cdef Host* host = <Host*>context
     cdef PeerStatistics link
     cdef size_t i
-    # Where only a message too many was dropped, all that was sent before it will arrive, and the peer tells where the gap is.
+    # If only a full queue dropped a message, the earlier ones still arrive, and the peer reports the gap.
     if not (transport_statistics(host.transport, peer, &link) and link.connected):
         for i in range(host.replicas.size):
             raft_report_unreachable(host.replicas.data[i].member.raft, peer)

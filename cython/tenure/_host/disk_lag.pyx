@@ -1,4 +1,4 @@
-"""Which leader waits for its own disk alone, and who should lead instead: see `disk_lag.pxd`."""
+"""Accumulates a leader's disk lag and chooses a successor. `disk_lag.pxd` explains why."""
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
@@ -8,8 +8,8 @@ from tenure._raft.types cimport LEADER
 cdef enum:
     TOLERATED_NS = 100000000    # disks differ by so much at times
     HAND_OVER_NS = 3000000000   # so much time was lost: more than an election costs
-    FADES = 8                   # times slower than it grows
-    LONGEST_LOOK_NS = 500000000 # a process that stood still has lost nothing by its disk
+    FADES = 8                   # the lag decays this many times more slowly than it grows
+    LONGEST_LOOK_NS = 500000000 # longer gaps mean a paused process, not a slow disk
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:

@@ -1,18 +1,18 @@
-"""A member whose state differs from the leader's at the same index finds out, and stops.
+"""Detects that a member's state differs from the leader's at the same index, and stops that member.
 
-Every member keeps the hash of its state at the last KEPT places where its apply paused. About once a second the leader sends
-its last SENT of them; a follower compares what it has of the same index:
+Every member keeps the state hashes of the last KEPT indexes at which applying paused. About once a second the leader
+sends its last SENT hashes, and a follower compares those of the same index:
 
     own index = leader's index  =>  own hash = leader's hash
 
-A follower applies up to commit indexes that the leader sent, which with leases are places where the leader's apply paused, so
-under load most of what it keeps is comparable; a group at rest compares its last index. What cannot be compared proves
-nothing and is passed over: places that differ, frames of somebody who does not lead, of another term or version. The thread of
-a state machine written in Python brings the hashes of places that are the same on all members, if the machine has any.
+A follower applies up to the commit indexes that the leader sent. With leases, those are indexes at which the leader
+paused, so most hashes are comparable under load. An idle group compares its last index. Other indexes are ignored, as are
+frames from a non-leader or of another term or version. A Python state machine with `state_hash` reports hashes at indexes
+that are the same on all members.
 
-Equal hashes prove nothing either, but they are 64 bits. A difference is final: the machine is not deterministic, or memory,
-disk or program have a defect, and every further answer of this member may be wrong. Who of the two is wrong cannot be told
-from here; the leader's word counts. The loop's thread.
+Equal 64-bit hashes are good evidence, not proof. A difference is fatal: the machine is not deterministic, or memory, disk
+or program are faulty, so any further answer may be wrong. It is impossible to tell which side is wrong, and the leader
+wins. Loop thread only.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -70,7 +70,7 @@ cdef void divergence_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
         recent[i] = kept_at(m, first + i)[0]
     for i in range(m.raft.progress.size):
         if m.raft.progress.data[i].id != m.id:
-            # lost with the connection, or for want of room: the next frame says as much
+            # if this frame is lost, the next one serves as well
             transport_send_data(
                 m.transport, m.raft.progress.data[i].id, DATA_HASHES, <const char*>&head, sizeof(head),
                 <const char*>recent, <uint32_t>(head.count * sizeof(StateHash)))

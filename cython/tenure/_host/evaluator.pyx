@@ -1,33 +1,32 @@
-"""The leader decides: requests are evaluated in order, what they changed becomes an entry, and their answers wait for it.
+"""Evaluates requests on the leader in order, logs their changes as entries, and holds their answers until then.
 
-A *batch* is what was evaluated between two entries. All of it is answered together, once everything that it saw or changed is
-applied here and a fence that began after it came has held:
+A *batch* is the requests evaluated between two entries. They are answered together, once everything that they saw or
+changed is applied here, and a fence that began after their arrival has succeeded:
 
     it changed something:   its entry is applied
     it changed nothing:     applied >= seen, and then the lease is valid, or a ReadIndex is answered
 
-Where leadership ends, the machine forgets what was evaluated. A batch whose entry is in the log has its fate, and so has one
-that changed nothing and stands before such an entry: once that is committed, this member still led when it evaluated both. Were
-it evaluated again by the next leader, it would see what its own connection asked for later. Everybody else is told that this
-member does not lead, which is certain, and the forwarder finds the next leader.
+When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's fate.
+So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
+both. If the next leader evaluated it again, it could see later commands of its own connection. All other requests are
+refused with "not leader", and the forwarder takes them to the next leader.
 
-A pass evaluates for about a millisecond and holds the rest, however cheap it was to send: heartbeats must leave, and those who
-apply what became an entry take as long for it.
+A pass evaluates for about a millisecond and holds the rest. Heartbeats must go out on time, and followers need about as
+long to apply the entry.
 
-One request may pause (a long script): the others are held until it is over, or until the machine has an answer for them that
-does not depend on that. It is never in one entry with those before it, since they would have to wait as well: what had begun is
-given up, and made again behind their entry.
+One request, such as a long script, may pause. Others are held until it ends, unless the machine can answer them
+independently. It never shares an entry with earlier requests, which would have to wait for it: it is aborted and
+restarted after their entry.
 
-Under load, *requests wait for company*: an entry costs every member the same work whatever stands in it. While entries of this
-leader are on their way to a quorum, requests that come are held until there are as many of them:
+Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
+in flight, new requests are held until there are as many as are in flight:
 
     held until  held >= under way,  or  they would fill an entry,  or  GATHER_NS have passed
 
-All that come here wait alike, also those that turn out to change nothing, since none may overtake another. Reads that a lease
-or a ReadIndex answers do not come here. A client alone never waits: nothing is under way when it asks. None waits for ever:
-`under_way` falls with each entry that is applied, and where a quorum does not answer, the time ends. Where leadership ends or
-the member stops, those held are told so like all others that were not evaluated, and a graceful stop waits for them. Those that
-a transfer of leadership overtakes are refused by the log, like all that come during one.
+Requests that turn out to change nothing wait too, because none may overtake another. Reads by lease or ReadIndex do not
+come here. A single client never waits, because nothing is in flight when it asks. No request waits for ever: `under_way`
+falls with each applied entry, and the time limit covers a silent quorum. Held requests are treated like other unevaluated
+ones. They are refused when leadership ends, the member stops or a transfer begins, and a graceful stop waits for them.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -90,7 +89,7 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil:
 
 
 cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
-    """Always, but for the build that proofs are made with."""
+    """Always true, except in the proof build."""
     return guard_on(e.member.raft.config.guards_off, guard)
 
 
@@ -107,7 +106,7 @@ cdef inline void tell(Evaluator* e, const Caller* caller, int32_t code) noexcept
 # ------------------------------------------------------------------------------------------------------------- batches
 
 cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
-    """It is gone afterwards."""
+    """Answer a batch's callers and free it."""
     cdef const Evaluator* e = b.evaluator
     cdef Evaluated* one
     cdef size_t i
@@ -122,7 +121,7 @@ cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
 
 
 cdef void batch_deposed(Batch* b) noexcept nogil:
-    """It changed nothing, and nobody knows whether this member still led, unless the next entry of its own is committed."""
+    """Leadership ended and the batch changed nothing. Its answers are valid only if this member's next entry commits."""
     cdef Evaluator* e = b.evaluator
     if e.own_term != b.term or e.own_last <= b.seen:
         batch_answer(b, ERR_NOT_LEADER, 0)          # there is none: another leader may evaluate it
@@ -135,7 +134,7 @@ cdef void batch_deposed(Batch* b) noexcept nogil:
 
 
 cdef void note_fate(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
-    """Of an entry; before anybody is told who waits for it."""
+    """Record an entry's outcome, before any of its callers is answered."""
     cdef Vec[Batch*] followed = e.followed
     cdef size_t i
     if b.term != e.own_term:
@@ -152,11 +151,11 @@ cdef void note_fate(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
 
 cdef void batch_logged(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """Its entry was applied here, or never will be, or nobody knows."""
+    """Called when the batch's entry is applied, is lost, or has an unknown outcome."""
     cdef Batch* b = <Batch*>completion
     blob_release(value)
     if code == ERR_TOO_LARGE and b.evaluated.size > 1:
-        code = ERR_OVERLOADED       # one of them was; the others will do by themselves
+        code = ERR_OVERLOADED       # only one was too large; the others may be retried
     if b.seen != 0:                 # the log took it
         if b.term == b.evaluator.term:
             b.evaluator.under_way -= b.evaluated.size
@@ -260,7 +259,7 @@ cdef void refuse_all(Evaluator* e, Vec[Request]* requests, int32_t code) noexcep
 
 
 cdef void stop_evaluating(Evaluator* e, int32_t code) noexcept nogil:
-    """`code`: why nobody here will be served, but for those whose entry is in the log."""
+    """Refuse with `code` all requests whose entry is not in the log."""
     cdef size_t i
     cdef Vec[Batch*] unfenced = e.unfenced
     cdef Vec[Request] waiting = e.waiting
@@ -293,7 +292,7 @@ cdef void look_at_time(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """What was inherited says how far the time has come, and what the date is."""
+    """Start the group's time and date from the inherited state."""
     cdef int64_t time_ms = 0, offset_ms = 0
     e.machine.instants(e.member.machine.self, &time_ms, &offset_ms)
     raft_begin_time(e.member.raft, offset_ms * MS, time_ms * MS, now_ns)
@@ -318,7 +317,7 @@ cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- evaluating
 
 cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
-    """`e.answer` belongs to it, once it may be known."""
+    """Save `e.answer` for this request until it may be sent."""
     cdef Batch* b = open_batch(e)
     cdef Evaluated one
     one.caller = r.caller
@@ -336,7 +335,7 @@ cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogi
 
 
 cdef void park(Evaluator* e, const Request* r) noexcept nogil:
-    """It waits, and its caller may give up with certainty."""
+    """Park a blocked request. If its caller gives up now, it certainly had no effect."""
     cdef size_t at = e.waiting.size
     if not caller_put_back(&r.caller):
         e.machine.forget(e.member.machine.self, r.ticket)
@@ -375,7 +374,7 @@ cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept 
 
 
 cdef void serve_woken(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Requests that waited for what has come meanwhile, before anybody who comes later."""
+    """Evaluate the blocked requests that were woken, ahead of newer requests."""
     cdef uint64_t ticket
     cdef size_t low, high, middle
     cdef Request r
@@ -430,7 +429,7 @@ cdef void refuse_held(Evaluator* e, int32_t code) noexcept nogil:
 
 
 cdef bint answer_aside(Evaluator* e, const Request* r) noexcept nogil:
-    """While another is paused. True: it took over the request."""
+    """Try to answer a request while another is paused. True: it took ownership of the request."""
     cdef Blob* answer
     e.aside.clear()
     if not e.machine.beside(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
@@ -460,7 +459,7 @@ cdef void answer_held_aside(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef inline bint time_is_up(int64_t deadline_ns, size_t count) noexcept nogil:
-    """Now and then to the microsecond, and roughly each time: one request may take longer than thousands of others."""
+    """Check the coarse clock every time and the exact one occasionally: one request may outweigh thousands."""
     return clock_monotonic_coarse_ns() > deadline_ns or ((count & 15) == 15 and clock_monotonic_ns() > deadline_ns)
 
 
@@ -470,7 +469,7 @@ cdef inline bint lacks_company(const Evaluator* e, size_t count, uint64_t bytes)
 
 
 cdef inline bint gathers(const Evaluator* e) noexcept nogil:
-    """Whether those held go on waiting for company."""
+    """Whether the held requests keep waiting for a larger batch."""
     return e.gather_until_ns != 0 and lacks_company(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
 
 
@@ -479,7 +478,7 @@ cdef int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil:
 
 
 cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t monotonic_ns) noexcept nogil:
-    """If these, which nobody stands before, had better wait."""
+    """Start gathering if these requests, which are first in line, should wait."""
     cdef uint64_t bytes = 0
     cdef size_t i
     e.gather_until_ns = 0
@@ -522,7 +521,7 @@ cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size
 
 
 cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """With the request that paused, and then with those that were held. True: there is more."""
+    """Continue the paused request, then the held ones. True: there is more to do."""
     cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
     cdef Request r
     cdef int code
@@ -559,7 +558,7 @@ cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef bint more = e.machine.tidy(e.member.machine.self)
     gauge_set(&e.member.gauges.waiting, e.waiting.size)
     if e.member.raft.failed != OK:
-        evaluator_end(e)                    # the member answers nobody any more
+        evaluator_end(e)                    # the member has stopped answering
         return False
     if not follow_role(e, now_ns):
         if e.member.raft.role != LEADER:

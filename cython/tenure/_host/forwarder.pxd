@@ -1,4 +1,4 @@
-"""Commands on their way into the leader's log; see `forwarder.pyx`. Only the loop thread, after its making."""
+"""The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -12,21 +12,21 @@ from tenure._net.transport cimport Transport
 cdef enum:
     DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
     DATA_ANSWER = 2             # ... an AnswerHead and what the state machine answered
-    DATA_GIVE_UP = 3            # ... a ForwardHead: nobody waits for the answer any more
+    DATA_GIVE_UP = 3            # ... a ForwardHead: the caller has given up
 
 cdef enum SubmitFlags:
     AWAIT_APPLY = 1             # answered once it is applied here, wherever it was applied first
-    # A request that is deduplicated (_store/deduplication.pxd), and that may wait for longer than any
-    # limit: it is made again until its outcome is known, or its caller is gone.
+    # A deduplicated request (_store/deduplication.pxd) that may block without limit. It is resent until its outcome is
+    # known or its caller is gone.
     REPEATABLE = 2
-    # Such a request that does not wait: it is made again as long as nothing that came after it has gone ahead.
+    # A deduplicated request that does not block. It is resent as long as no later request has overtaken it.
     ONCE = 4
-    # One of these two, and the request is one to the native store that has no number yet: it gets one where it leaves this
-    # process, so that it is carried out once. Whatever is evaluated here needs none.
+    # With one of the two flags above: a request to the native store that has no deduplication number yet. It gets one
+    # when it leaves this process. A request evaluated here needs none.
     NUMBERED = 8
 
 cdef enum DeliverArgument:
-    # Of SUBMIT_DELIVER, which Python's calls are.
+    # The argument of SUBMIT_DELIVER, which Python's calls use.
     DELIVER_REPEATABLE = 1
     DELIVER_NUMBERED = 2        # the same, and NUMBERED
 
@@ -34,65 +34,65 @@ cdef struct Delivery:
     # One command, from its caller to its outcome.
     Completion completion       # first: what the log answers comes to the delivery
     Forwarder* forwarder
-    Blob* command               # a reference of its own: what comes back undone is handed on again
-    Caller caller               # neither: a peer's, which is answered there
+    Blob* command               # an owned reference, kept for resending
+    Caller caller               # empty for a peer's command, whose answer goes to that peer
     uint64_t number             # in the order in which they came
-    uint64_t term               # it was last handed on for
-    bint here                   # ... into this member's own log
+    uint64_t term               # the term for which it was last sent
+    bint here                   # it was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
-    uint32_t lost               # so often a leader had it and nobody knows what became of it
-    uint64_t doubted_term       # ... the last time it was handed on for this one; 0: no earlier sending is in doubt
-    int64_t doubted_ns          # ... and may have been carried out since then, by the suspend-aware clock; 0: not so
-    # A peer's.
+    uint32_t lost               # how many sends had an unknown outcome
+    uint64_t doubted_term       # the term of the last such send; 0: none is in doubt
+    int64_t doubted_ns          # since when it may have been executed (suspend-aware clock); 0: not in doubt
+    # For a command that a peer forwarded here.
     uint64_t peer               # 0: it came from this host
     uint64_t incarnation
     uint64_t request_id
-    # Of one that took effect and is not applied here yet.
+    # For a command that took effect but is not applied here yet.
     uint64_t index
     uint64_t index_term
     Blob* value
-    # Of one that is NUMBERED.
-    uint64_t line               # those of one line keep their order, also when they are made again (_store/deduplication.pxd)
+    # For a NUMBERED command.
+    uint64_t line               # commands of one line keep their order, even when resent (_store/deduplication.pxd)
     uint64_t dedup_number        # 0: it has not left this process
-    uint64_t seat               # one that may wait for long has a session for itself; 0: it shares one
-    Delivery* older             # those that share it, in order, until they have an outcome
+    uint64_t seat               # the private session of a request that may block; 0: the shared session
+    Delivery* older             # list of the open commands of the shared session, in order
     Delivery* newer
-    Delivery* next              # while it is free
+    Delivery* next              # link in the free list
 
 cdef struct Sent:
     # A command that a peer has, by the slot that its request id names.
     Delivery* delivery          # null: free
     uint32_t generation
     uint64_t peer
-    int64_t deadline_ns         # after which nobody will answer any more; INT64_MAX: there is time
-    bint given_up               # the peer was told that nobody waits
+    int64_t deadline_ns         # no answer is expected after this; INT64_MAX: no deadline
+    bint given_up               # the peer was told that the caller has given up
 
 cdef struct Forwarder:
     Member* member
     Transport* transport
     Evaluator* evaluator        # null: the machine decides in apply
-    uint64_t incarnation        # of this process: no late answer meets another request
+    uint64_t incarnation        # of this process, so that a late answer cannot match another request
     int64_t pass_ns             # CLOCK_MONOTONIC of the pass
     int64_t awake_ns            # the suspend-aware clock at the last tick
     bint closing                # the loop is at its end
     uint64_t last_number
-    Vec[Delivery*] waiting      # not handed on, in order
+    Vec[Delivery*] waiting      # not sent yet, in order
     size_t waiting_head
     uint64_t waiting_bytes
-    Vec[Delivery*] returned     # handed on and certainly not carried out, in order; they go before those that wait
-    uint64_t term               # the last for which anything was handed on
-    uint64_t ended_term         # its leader, and any before it, takes nothing more
+    Vec[Delivery*] returned     # sent and certainly not executed, in order; they go before `waiting`
+    uint64_t term               # the last term for which anything was sent
+    uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # handed on for `term`, without an outcome
-    int64_t held_up_ns          # since when a new leader is known and those under way hold the others up; 0: not so
+    int64_t held_up_ns          # since when commands at a former leader have delayed the others; 0: they do not
     Vec[Sent] sent
     Vec[uint32_t] free_slots
     uint32_t sent_count
-    uint32_t patient_count      # of them, those that have time
+    uint32_t patient_count      # how many of them have no deadline
     Vec[Delivery*] to_apply     # took effect, not applied here yet
     uint64_t last_dedup_number
     Delivery* oldest_numbered   # of those that share a session
     Delivery* newest_numbered
-    uint64_t seats              # sessions that were taken by one for itself
+    uint64_t seats              # the number of private sessions
     Vec[uint64_t] free_seats
     Vec[Blob*] payloads         # scratch
     Vec[Caller] callers
@@ -115,12 +115,12 @@ cdef bint forwarder_applied(Forwarder* f) noexcept nogil
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none as things stand.
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil
-# Something of this host's own is on its way.
+# Whether any command of this host's own callers is in progress.
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
-# The member has stopped and answered everybody: so does this. What comes later is refused at once.
+# Call after the member has stopped. Answers all remaining callers; later commands are refused at once.
 cdef void forwarder_end(Forwarder* f) noexcept nogil
 
 cdef void forwarder_data(Forwarder* f, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-# Whose forwarder it is for.
+# The group that a frame is for.
 cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
 cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil

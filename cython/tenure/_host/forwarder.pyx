@@ -1,28 +1,28 @@
-"""Commands go to the leader: into this member's own log, or to the leader's host, and wait where nobody leads.
+"""Routes commands to the leader: into this member's own log, or to the leader's host. Without a leader they wait.
 
-A submitter, a client of a front end or a caller from Python, need not know who leads. A command has one of three
-outcomes: it took effect, it was refused and never will, or its outcome is unknown.
+The submitter, a front end's client or a Python caller, need not know the leader. A command has one of three outcomes: it
+took effect, it was refused and never will, or its outcome is unknown.
 
     waiting --- handed on ---> the log here, or the leader's host ---> an outcome
        ^                            |
        +--- certainly not done -----+
 
-Nothing is done twice. A command is sent for a term, and the leader of that term alone takes it, while it leads; so "not leader"
-and "another entry stands in its place" are certain, and such a command waits for the next leader, as long as its caller does.
-What a connection that broke took along is unknown, and is sent again only where the request says that this does no harm.
+Nothing is executed twice. A command is sent for a term, and only that term's leader accepts it, while it leads. So "not
+leader" and "entry overwritten" are certain, and such a command waits for the next leader as long as its caller does. A
+command on a broken connection has an unknown outcome, and is resent only if it is marked as repeatable.
 
 A repeated request has a number for `_store/deduplication.pxd`: its caller's, or one that it gets here when it
 first leaves this process, and keeps from then on, wherever it is evaluated. What is only evaluated here needs none.
 
-The store keeps its answers for a day. Who was suspended, or found no leader, for half as long sends nothing again.
+The store keeps answers for a day. A command is not resent after half a day of suspension or without a leader.
 
-A refusal speaks of one sending. So a command that was sent before, and of which nobody knows what became then, is *in doubt*:
-however it ends, its outcome is unknown, unless a leader has evaluated it and says what came of it.
+A refusal applies to one send only. So a command with an earlier send of unknown outcome is *in doubt*: its outcome stays
+unknown unless a leader evaluates it and reports the result.
 
-Nothing overtakes. Commands are handed on in the order in which they came, and reach a leader in that order. When leadership has
-moved, some may still come back from the former leader: for PATIENCE_NS the others wait for that. Afterwards what does no harm
-is made again, before them, since a machine may be gone while its connections seem to stand; and what comes back is refused,
-since later ones of the same caller may have gone ahead. A peer's commands are never sent on: they could travel in circles.
+Nothing overtakes. Commands reach a leader in their order of arrival. After a change of leader, the former leader may
+still return some, and the others wait PATIENCE_NS for that. Then repeatable commands are resent ahead of them, because a
+dead machine's connections may still look open. A command returned after that is refused, because later ones of the same
+caller may have gone ahead. A peer's commands are never forwarded again, since they could travel in circles.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -50,11 +50,11 @@ from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in
 cdef enum:
     WAITING_BYTES = 64 << 20            # of commands that were not handed on
     PATIENCE_NS = 200000000
-    ANSWER_LIMIT_NS = 60000000000       # for callers that would wait for ever: an answer can be lost, a connection stay
-    LOOK_EVERY_NS = 50000000            # for callers that gave up what has time
+    ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
+    LOOK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
     MOST_LOST = 2
     LAST_ANSWERS_NS = 50000000          # of a peer that is gone: they may be in this host's sockets already
-    SUSPENDED_NS = 60000000000          # a tick that comes so late
+    SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
     CAME_BACK = 1 << 16                 # among the flags of a delivery: a leader had it, and did nothing
 
 cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # between the sessions of one process
@@ -134,9 +134,9 @@ cdef Delivery* delivery_new(Forwarder* f, Blob* command) noexcept nogil:
 
 
 cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """It leaves this process for the first time. False without memory."""
+    """Number a command that leaves this process for the first time. False without memory."""
     if d.flags & REPEATABLE:
-        # nobody's answers are kept for its sake, and few sessions stay behind
+        # a reusable private session, so that it does not keep other requests' answers stored
         if f.free_seats.size == 0:
             if not f.free_seats.reserve(f.seats + 1):   # giving one back never needs memory
                 return False
@@ -157,7 +157,7 @@ cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """It has an outcome."""
+    """Release the number of a command that has an outcome."""
     if d.dedup_number == 0:
         return
     if d.seat:
@@ -174,7 +174,7 @@ cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) noexcept nogil:
-    """As the head of its request; how many bytes that is."""
+    """Write the number as the request's header. Returns its size."""
     if d.seat:
         return dedup_head(into, f.incarnation + d.seat * SPREAD, d.dedup_number, d.dedup_number)
     return dedup_head(
@@ -182,7 +182,7 @@ cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) no
 
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
-    """For an evaluation here. Null without memory."""
+    """Build the request for a local evaluation. Null without memory."""
     cdef char head[MOST_HEAD_BYTES]
     if d.dedup_number == 0:
         return blob_retain(d.command)
@@ -190,7 +190,7 @@ cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef bint is_answer(int32_t code, uint64_t index) noexcept nogil:
-    """Whether the state machine has spoken: a refusal of its own stands in the log."""
+    """Whether the outcome comes from the state machine, whose refusals are in the log."""
     return code == OUTCOME_OK or (index != 0 and (code == OUTCOME_REFUSED or code == OUTCOME_SKIPPED))
 
 
@@ -220,12 +220,12 @@ cdef void refuse(Delivery* d, int32_t code) noexcept nogil:
 
 
 cdef bint term_is_over(int32_t code) noexcept nogil:
-    """Refused by one who leads no more in the term that the command was for: another may take it."""
+    """Whether the receiver no longer leads the command's term, so that another leader may take it."""
     return code == ERR_NOT_LEADER or code == OUTCOME_LOST or code == OUTCOME_CLOSED
 
 
 cdef void put_back(Delivery* d) noexcept nogil:
-    """It waits again."""
+    """Return a command to the queue."""
     if d.doubted_term:
         caller_doubt(&d.caller)
     else:
@@ -233,7 +233,7 @@ cdef void put_back(Delivery* d) noexcept nogil:
 
 
 cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
-    """It was handed on and not carried out. False: nobody wants it again, or later ones have gone ahead."""
+    """Requeue a command that was not executed. False if its caller is gone or later commands have gone ahead."""
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
     cdef size_t at = f.returned.size
@@ -263,9 +263,9 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 
 
 cdef bint may_repeat(Delivery* d) noexcept nogil:
-    """Nobody knows what became of it. Not without end: it may be what the leaders die of."""
+    """Whether to resend a command of unknown outcome. Resends are limited, in case the command crashes leaders."""
     if d.flags & NUMBERED and d.dedup_number == 0:
-        return False                                      # it was evaluated here, and nobody would know it again
+        return False                                      # evaluated here without a number, so it cannot be deduplicated
     d.lost += 1
     d.doubted_term = d.term
     if d.doubted_ns == 0:
@@ -283,7 +283,7 @@ cdef void outcome(
     if is_over:
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
-        d.doubted_term = 0                                # it waited at a later leader, who found nothing done
+        d.doubted_term = 0                                # it blocked at a later leader, which had no record of an execution
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # of the latter, a leader that is about to hand over
         if take_back(d, is_over):
             return
@@ -358,7 +358,7 @@ cdef bint anything_waits(const Forwarder* f) noexcept nogil:
 
 
 cdef void make_again(Forwarder* f) noexcept nogil:
-    """What a former leader has and says nothing of, where that does no harm."""
+    """Resend the repeatable commands that a former leader has not answered."""
     cdef Delivery* d
     cdef uint32_t slot
     for slot in range(<uint32_t>f.sent.size if f.sent_count else 0):
@@ -368,7 +368,7 @@ cdef void make_again(Forwarder* f) noexcept nogil:
 
 
 cdef bint may_hand_on(Forwarder* f) noexcept nogil:
-    """Whether anybody takes commands now, and none may come back that should go before them."""
+    """Whether a leader accepts commands now, and no earlier command may still come back."""
     cdef uint64_t term = f.member.raft.term
     if term <= f.ended_term or not (anything_waits(f) or (f.sent_count and term != f.term)):
         return False
@@ -385,7 +385,7 @@ cdef bint may_hand_on(Forwarder* f) noexcept nogil:
 
 
 cdef bint line_up(Forwarder* f) noexcept nogil:
-    """Those that came back stand before the others, which came later. False without memory."""
+    """Put returned commands ahead of the waiting ones. False without memory."""
     cdef size_t count = f.returned.size, behind = f.waiting.size - f.waiting_head, i
     if count == 0:
         return True
@@ -407,7 +407,7 @@ cdef inline int64_t aware_ns() noexcept nogil:
 
 
 cdef bint is_too_old(const Delivery* d) noexcept nogil:
-    """It may have been carried out so long ago that nobody knows any more."""
+    """Whether the command may have run so long ago that its stored answer is gone."""
     return d.doubted_term != 0 and aware_ns() - d.doubted_ns > <int64_t>REPEATED_MS * 1000000
 
 
@@ -514,7 +514,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
 
 
 cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
-    """As much as leaves the other half of the leader's queue to the group itself."""
+    """Send waiting commands, leaving half of the queue to the leader free for Raft's own messages."""
     cdef PeerStatistics link
     cdef uint64_t room
     cdef Delivery* d
@@ -536,7 +536,7 @@ cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
 
 
 cdef void refuse_some(Forwarder* f, Vec[Delivery*]* list, size_t begin, int32_t code) noexcept nogil:
-    """ERR_NOT_LEADER: those of peers, who will find the leader themselves; OUTCOME_GIVEN_UP: those whose caller is gone."""
+    """Refuse peers' commands (ERR_NOT_LEADER), or those whose caller is gone (OUTCOME_GIVEN_UP)."""
     cdef size_t i, kept = begin
     cdef Delivery* d
     for i in range(begin, list.size):
@@ -609,7 +609,7 @@ cdef void on_forward(Forwarder* f, uint64_t peer, const char* bytes, uint32_t si
             d = delivery_new(f, command)
         if d != NULL:
             d.peer = peer
-            d.completion.behind = NULL                    # nobody here waits: the claim is its own
+            d.completion.behind = NULL                    # no local caller: the completion holds its own claim
             d.completion.claim = CLAIM_TAKEN
             d.incarnation = head.incarnation
             d.request_id = head.request_id
@@ -620,7 +620,7 @@ cdef void on_forward(Forwarder* f, uint64_t peer, const char* bytes, uint32_t si
 
 
 cdef void give_up_waiting(Forwarder* f, uint64_t peer, const ForwardHead* head) noexcept nogil:
-    """What waits here for something that may come, on behalf of a peer: this request, or (`head` null) all of them."""
+    """Cancel one blocked request of a peer, or all of them if `head` is null."""
     cdef const Completion* completion
     cdef Delivery* d
     cdef size_t i
@@ -723,7 +723,7 @@ cdef bint forwarder_applied(Forwarder* f) noexcept nogil:
 
 
 cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
-    """What may wait there for long is answered soon, and says whether it was carried out. False: this one does not."""
+    """Ask the leader to cancel a request that may block; its answer gives the outcome. False for other requests."""
     cdef Sent* entry = &f.sent.data[slot]
     cdef ForwardHead head
     if not entry.delivery.flags & REPEATABLE:
@@ -740,7 +740,7 @@ cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
 
 
 cdef void note_time(Forwarder* f) noexcept nogil:
-    """What a leader had when this process was suspended was perhaps answered then."""
+    """Detect a suspension. Commands that a leader had may have been executed when it began."""
     cdef int64_t now_ns = aware_ns()
     cdef Delivery* d
     cdef uint32_t slot

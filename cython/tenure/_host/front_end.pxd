@@ -1,11 +1,11 @@
-"""The seam for servers of other protocols: what the loop calls, and what they may use of a host.
+"""The interface between a host and its protocol front ends: the loop's callbacks, and what a front end may use.
 
 A front end has a listener, sockets in the loop's epoll set, and a turn in each pass. It brings what must be decided by the
 leader to the forwarder, as requests in a language of the store's, and reads the state itself, behind a fence. It is made in
 Python, as a `FrontEnd`, and given to a host, which opens it once.
 
-All functions run on the loop thread, but for `start`, `close` and `free`, before and after its time, and `let_go`, in a
-forked child.
+All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
+and `let_go` in a forked child.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -18,9 +18,9 @@ from tenure._net.tls cimport TlsContext
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    FIRST_FRONT_TAG = 0x60      # the highest byte of epoll tokens: that of front end number n is this and n
+    FIRST_FRONT_TAG = 0x60      # the top byte of front end n's epoll tokens is this + n
     MOST_FRONT_ENDS = 8
-    FIRST_FRONT_DATA = 0x100    # kinds of data frames: front end number n has 16 from here and 16 n on
+    FIRST_FRONT_DATA = 0x100    # front end n owns the 16 data frame kinds from this + 16 n
 
 cdef struct HostPlace:
     # What a front end is given when it opens. All of it lives as long as the front end.
@@ -36,23 +36,23 @@ cdef struct FrontCalls:
     void* self                  # null: there is none
     int (*start)(void* self) noexcept nogil                 # before the loop starts: its threads. 0 or an errno
     void (*on_event)(void* self, uint64_t token, uint32_t events) noexcept nogil
-    bint (*has_mail)(const void* self) noexcept nogil       # threads of its own have handed something over: do not sleep
+    bint (*has_mail)(const void* self) noexcept nogil       # its own threads have queued work, so the loop must not sleep
     void (*serve)(void* self, int64_t monotonic_ns) noexcept nogil      # for about a millisecond
     bint (*flush)(void* self) noexcept nogil                # after apply: replies leave. True: something is left to do at once
     void (*tick)(void* self, int64_t monotonic_ns) noexcept nogil
     int64_t (*due_ns)(const void* self) noexcept nogil      # when a tick is wanted next; 0: at once, INT64_MAX: none
-    void (*reached)(void* self, uint64_t peer) noexcept nogil           # a connection to this member stands
+    void (*reached)(void* self, uint64_t peer) noexcept nogil           # this peer is now connected
     void (*data)(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil   # kind: 0 .. 15
     void (*set_tls)(void* self, TlsContext* context) noexcept nogil
-    void (*stop)(void* self) noexcept nogil                 # nobody new; what is under way goes on
-    void (*end)(void* self) noexcept nogil                  # the loop's last call: everybody is answered
+    void (*stop)(void* self) noexcept nogil                 # accept no new clients; finish what is in progress
+    void (*end)(void* self) noexcept nogil                  # the loop's last call: answer all clients
     void (*close)(void* self) noexcept nogil                # after the loop: sockets and threads. May be repeated
     void (*free)(void* self) noexcept nogil
     void (*let_go)(void* self) noexcept nogil               # a forked child closes what would keep the port taken
 
 
 cdef inline uint32_t front_data_kind(const HostPlace* place, uint32_t kind) noexcept nogil:
-    """On the wire."""
+    """Convert a front end's frame kind to the one on the wire."""
     return FIRST_FRONT_DATA + 16 * place.number + kind
 
 

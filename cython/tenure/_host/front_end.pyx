@@ -1,4 +1,4 @@
-"""See `front_end.pxd`."""
+"""`FrontEnd`: the base class of protocol servers that run on a host's loop."""
 
 from libc.stdint cimport INT64_MAX
 
@@ -44,7 +44,7 @@ cdef void do_nothing(void* self) noexcept nogil:
 
 
 cdef class FrontEnd:
-    """A server of some protocol on a host's loop. Its kinds are compiled, and bring `open`."""
+    """A protocol server on a host's loop. Compiled subclasses implement `open`."""
 
     cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
         """Fills in hooks that do nothing. A subclass replaces those that it needs."""

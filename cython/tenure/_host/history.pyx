@@ -1,4 +1,6 @@
-"""See `history.pxd`. The Raft core does not say why a lease ended, so the cause is read from its state right afterwards."""
+"""Records a member's latencies and lease lapses. The Raft core does not say why a lease ended, so the cause is read from
+its state right afterwards.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset

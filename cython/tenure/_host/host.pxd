@@ -1,9 +1,9 @@
-"""A host from its beginning to its end; see `host.pyx`."""
+"""The functions that create, start, stop and free a host."""
 
 from tenure._host.host_state cimport Host, HostConfig
 
 cdef Host* host_new(const HostConfig* config) noexcept nogil
 cdef int host_start(Host* host) noexcept nogil          # starts log writer, snapshot thread and loop; 0 or an errno
-# Ends and joins every thread, answers everybody, closes log and sockets. `at_once` skips the hand-over of leadership.
+# Ends and joins every thread, answers all callers, closes log and sockets. `at_once` skips the hand-over of leadership.
 cdef void host_stop(Host* host, bint at_once) noexcept nogil
 cdef void host_free(Host* host) noexcept nogil

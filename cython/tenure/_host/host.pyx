@@ -1,4 +1,4 @@
-"""The life of a host: made, started, stopped, freed. Its threads are joined before anything that they use is freed."""
+"""A host's lifecycle: create, start, stop, free. Its threads are joined before anything that they use is freed."""
 
 from libc.stdint cimport uint32_t
 from libc.stdlib cimport calloc, free
@@ -95,7 +95,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     cdef Submission* left
     cdef uint32_t running = 0
     queue_close(&host.shared.submissions)
-    # release: the closed queue is seen by the loop that sees this. A swap, so that an end that was hurried stays so
+    # release: the loop that sees this sees the closed queue. A swap, so that a forced stop stays forced
     if at_once:
         host.shared.stopping.store(2, memory_order_release)
     else:
@@ -113,7 +113,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
 
 
 cdef void release_resources(Host* host) noexcept nogil:
-    """Sockets, log and the lock of the directory: somebody may open the same directory as soon as this one is closed."""
+    """Release the sockets, the log and the directory lock, so that the directory can be reopened right after closing."""
     cdef uint32_t i
     for i in range(host.fronts_count):
         host.fronts[i].close(host.fronts[i].self)

@@ -1,4 +1,4 @@
-"""What one host consists of. The loop's thread, but for `shared`; the opener before it, and who ends the host after it."""
+"""The structs of a host. Except for `shared`, only the loop thread uses them while it runs."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -40,7 +40,7 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         Wakeup applies_wakeup
         pthread_t thread
         atomic[uint32_t] stopping       # 1 = graceful, 2 = at once
-        atomic[uint32_t] closed         # nobody may submit any more
+        atomic[uint32_t] closed         # no more submissions are accepted
         atomic[uint64_t] passes
         atomic[uint64_t] late_passes    # longer than a tick
         atomic[uint64_t] missed_ticks
@@ -62,8 +62,8 @@ cdef struct Host:
     uint32_t fronts_count
     Snapshotter* snapshotter
     Vec[Replica] replicas       # by group: number g is at place g
-    size_t turn                 # whose turn in a pass is the first
-    int64_t look_ns             # CLOCK_MONOTONIC: when all have a turn, whatever happened
+    size_t turn                 # the group that goes first in a pass
+    int64_t look_ns             # CLOCK_MONOTONIC: when every group next gets a turn, even if idle
     PeerLinks neighbours
     PeerInfos acquaintances
     Identity identity
@@ -71,12 +71,12 @@ cdef struct Host:
 
 
 cdef inline Member* own_member(const Host* host) noexcept nogil:
-    """Of the host's own group."""
+    """The member of the host's first group."""
     return host.replicas.data[0].member
 
 
 cdef inline Replica* replica_of(Host* host, uint32_t group) noexcept nogil:
-    """Null: this host has no such group. Otherwise it has a turn in this pass, or the next."""
+    """Return a group's replica and schedule a turn for it. Null if the host has no such group."""
     if group >= host.replicas.size:
         return NULL
     host.replicas.data[group].awake = True

@@ -33,9 +33,9 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
 
 
 cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil    # null without memory or thread; does not own `wal`
-# The loop. Takes over the job. False when as many are under way as there may be: the caller keeps it and stops producing.
+# Loop thread. Takes ownership of the job. False if too many are in flight: the caller keeps it and stops producing.
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
-cdef bint writer_has_room(const Writer* writer) noexcept nogil     # for a Ready's job, and a few beside it
+cdef bint writer_has_room(const Writer* writer) noexcept nogil     # for a Ready's job and a few others
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil
 cdef void write_job_free(WriteJob* job) noexcept nogil
 # Writes what was pushed, ends the thread and joins it. Jobs done and not taken are freed.

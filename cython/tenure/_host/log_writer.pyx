@@ -19,7 +19,7 @@ from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_flush, wal_
 
 cdef enum:
     MAX_JOBS = 4096     # under way at once, of all groups; so neither queue is ever full
-    SPARED_JOBS = 1024  # of them, for what is no Ready
+    SPARED_JOBS = 1024  # reserved for jobs other than Readys
     MOST_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
 
 
@@ -48,7 +48,7 @@ cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
 cdef void look_for_pins(Writer* writer) noexcept nogil:
     cdef uint32_t group = 0
     cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MOST_SEGMENTS
-    # relaxed: the loop looks now and then, and an old answer costs a snapshot
+    # relaxed: the loop polls this, and a stale value costs at most a snapshot
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 
 

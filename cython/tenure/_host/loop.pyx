@@ -4,16 +4,16 @@ It sleeps in epoll until a peer, a submission, a finished write or a tick wants 
 while first, where they may come within microseconds. Inputs carry a clock reading of their own: peers' messages one taken after
 each receive, the rest one taken when the pass takes them.
 
-Ticks that would do nothing but count are slept through, at most REST_TICKS of them, and counted afterwards, before whatever
-ended the sleep is looked at: an idle member wakes for heartbeats alone. What went by beyond the planned sleep was missed
-and is not replayed (H06):
+Ticks that would do nothing but count are slept through, at most REST_TICKS of them, and counted afterwards, before
+whatever ended the sleep is handled: an idle member wakes for heartbeats alone. What went by beyond the planned sleep was
+missed and is not replayed (H06):
 
     ticks counted = min(ticks that went by since the last pass, max(1, ticks planned before it))
 
     per pass: at most MAX_SUBMISSIONS submissions, APPLY_NS of apply; passes longer than a tick are counted
 
-A pass has a turn for those groups that something may have happened to, and a tick one for all: groups at rest cost no more
-than their ticks. Who had to wait for its turn because the time was up is the first in the next pass.
+A pass visits only the groups that may have work, and a tick visits all, so an idle group costs only its ticks. A group
+that missed its turn because time ran out goes first in the next pass.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t
@@ -110,7 +110,7 @@ cdef void finish_snapshots(Host* host) noexcept nogil:
 cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_ns, int64_t until_ns) noexcept nogil:
     cdef Member* m = r.member
     cdef bint more
-    if own_member(host).stopped and not m.stopped:      # nobody says any more who belongs to this group
+    if own_member(host).stopped and not m.stopped:      # the first group, which defines the membership, has stopped
         member_fail(m, own_member(host).raft.failed, OUTCOME_UNKNOWN)
     more = member_process(m, now_ns, until_ns)
     more = snapshots_step(m, monotonic_ns) or more
@@ -206,7 +206,7 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
         beat_together(host, count)
     for i in range(host.replicas.size):
         tick_one(host, &host.replicas.data[i], count, now_ns, monotonic_ns)
-    if monotonic_ns >= host.look_ns:        # what is tried again after a while has no other reason to wake
+    if monotonic_ns >= host.look_ns:        # delayed retries have no other wakeup
         host.look_ns = monotonic_ns + LOOK_NS
         for i in range(host.replicas.size):
             host.replicas.data[i].awake = True
@@ -224,11 +224,11 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
-    """How many ticks may go by before the loop must look again, unless something wakes it."""
+    """How many ticks the loop may sleep unless something wakes it."""
     cdef int64_t rest = REST_TICKS, due_ns = transport_due_ns(host.transport)
     cdef const Replica* r
     cdef size_t i
-    # relaxed: only the pace of an end depends on it
+    # relaxed: only the speed of a shutdown depends on it
     if host.shared.stopping.load(memory_order_relaxed):
         return 1
     for i in range(host.replicas.size):
@@ -285,7 +285,7 @@ cdef int poll_busily(Host* host, Pace* pace, epoll_event* events) noexcept nogil
         if queue_size(&host.shared.submissions) == 0 and queue_size(&host.writer.done) == 0:
             count = max(epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0), 0)
             if count == 0:
-                sched_yield()       # who would bring the work may need this core
+                sched_yield()       # the thread that brings the work may need this core
                 continue
         pace.more = True
     return count
@@ -305,7 +305,7 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
     elif pace.more:
         count = epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0)
     else:
-        loop_wakeup_arm(&host.shared.wakeup)    # before the look at `stopping`: who stops later writes the descriptor
+        loop_wakeup_arm(&host.shared.wakeup)    # before reading `stopping`, so that a later stop writes the descriptor
         pace.planned = rest_ticks(host, pace.next_tick_ns)
         count = epoll_wait(
             host.epoll_fd, events, MAX_EPOLL, sleep_ms(host, pace.next_tick_ns + (pace.planned - 1) * host.config.tick_ns))
@@ -344,7 +344,8 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
 cdef void hand_over(Host* host) noexcept nogil:
     """A graceful stop gives leadership away before it stops: lease cleared, promises released, TimeoutNow on its way.
 
-    A sole voter has nobody to give it to, would elect itself at the next tick, and completes more writes as it is.
+    A sole voter skips this: it has no successor, would re-elect itself at the next tick, and finishes more writes by
+    staying.
     """
     cdef int64_t now_ns = clock_now_ns()
     cdef Raft* raft

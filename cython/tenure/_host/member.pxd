@@ -41,7 +41,7 @@ cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept 
 # One quorum read on behalf of `count` reads of clients.
 cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
-# Counts a lease that ended since the last look; before the messages that may bring a new one.
+# Counts a lease that has ended since the last check. Call before handling messages that may renew it.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
 # How many of the next ticks do nothing but count, the one that acts included.

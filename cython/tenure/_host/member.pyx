@@ -5,10 +5,10 @@ acknowledgements of that Ready, and of every Ready after it, wait in `outgoing` 
 
     outgoing is ordered by Ready number; its front is released while it is not waiting for a job of its own
 
-A committed entry is applied, then the applied index is published with release order, then its caller is answered: a client that
-sees an answer reads at or behind it. A proposal's outcome is decided by what stands at its index when that index is applied:
-its own term, it took effect; another, it never will. Nor will one behind the first entry of a later term. Whatever is still
-open when the member stops is unknown, and says so.
+A committed entry is applied, then the applied index is published with release order, then the caller is answered. So a
+client that sees an answer reads a state at least as new. The entry applied at a proposal's index decides its outcome:
+with the proposal's term it took effect, with another it never will. Nor will a proposal after the first entry of a later
+term. Proposals that are open when the member stops get an unknown outcome.
 """
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint64_t
@@ -81,13 +81,13 @@ from tenure._raft.types cimport (
 cdef enum:
     MAX_WRITES_IN_FLIGHT = 1024     # Readys handed to the log writer and not yet durable
     MAX_PENDING_READS = 131072      # of all callers of this member
-    ENTRY_COSTS_BYTES = 256         # what an entry costs a leader that keeps it, beside its command
+    ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
 
 
 # ------------------------------------------------------------------------------------------------------------ events
 
 cdef void emit(Member* m, int kind, int32_t code) noexcept nogil:
-    """Best effort: who reads events too slowly misses some, the gauges still say where the member stands."""
+    """Queue an event, best effort. A slow reader misses some, but the gauges still show the current state."""
     cdef Event* event = <Event*>calloc(1, sizeof(Event))
     if event == NULL:
         return
@@ -129,11 +129,11 @@ cdef void publish_gauges(Member* m) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ inputs
 
 cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_t first, int64_t now_ns) noexcept nogil:
-    """Remember who waits for the entries from `first` on; there is room. `proposals` stays in the order of the indexes.
+    """Record the callers of the entries from `first` on. Space is reserved; `proposals` stays sorted by index.
 
-    A leader that lost its place and got it back may still wait at these indexes, and above, for entries of its former term.
-    They are no longer in its log, but may be in others', so what comes of them is not known before an entry of a later term is
-    committed in their place or before them.
+    A re-elected leader may still have callers at these or higher indexes from its earlier term. Their entries are gone
+    from its log but may survive in others. So their outcome is open until an entry of a later term commits at or before
+    their index.
     """
     cdef PendingProposal pending
     cdef size_t left = m.proposals.size, to = m.proposals.size + count
@@ -204,7 +204,7 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
         code = raft_propose_conf_change(m.raft, &change, now_ns, &index, &refused)
     blob_release(payload)
     if code != OK or refused != OK:
-        # of a refused change an empty entry remains, which nobody waits for
+        # a refused change leaves an empty entry, which has no caller
         caller_answer(caller, code if code != OK else refused, 0, m.raft.term, m.raft.lead, NULL)
         return
     note_proposals(m, caller, 1, index, now_ns)
@@ -310,7 +310,7 @@ cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t s
         drop_unconfirmed_reads(m, m.ticks - limit)
     raft_tick(m.raft, now_ns)
     if m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns > stall_limit_ns:
-        # The disk is dead or as good as dead, but heartbeats would go on: somebody else must lead (H26).
+        # The disk is practically dead, but heartbeats would continue, so another member must lead (H26).
         if m.raft.role == LEADER:
             raft_step_down(m.raft, now_ns)
         if not m.stalled:
@@ -470,7 +470,7 @@ cdef void answer_reads(Member* m) noexcept nogil:
 
 
 cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
-    """The machine becomes what the snapshot holds; what was committed and is not applied yet is part of it."""
+    """Replace the machine's state with the snapshot, which includes any committed entries not yet applied."""
     cdef size_t i
     if not transfer_adopt(m, snapshot):
         return False
@@ -555,7 +555,7 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- apply
 
 cdef void lose_older(Member* m, const Entry* entry) noexcept nogil:
-    """The first entry of its term is committed. Terms never fall along a log, so behind it no older one can be committed."""
+    """The first entry of a term is committed. Terms never decrease along a log, so no older entry can follow it."""
     cdef size_t i, kept = m.proposals_head
     cdef PendingProposal pending
     m.applied_term = entry.term
@@ -605,7 +605,7 @@ cdef void finish_apply(Member* m, uint64_t last, int64_t now_ns) noexcept nogil:
     applied_publish(m.applied, last)
     raft_applied(m.raft, last, now_ns)
     divergence_note(m)
-    publish_gauges(m)       # before anybody is woken: no status is behind an answer
+    publish_gauges(m)       # before waking any caller, so that the status is never older than an answer
     cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
     for i in range(m.answers.size):
         histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
@@ -631,7 +631,7 @@ cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept 
     A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
     """
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
-        roster_learn(m.roster, entry)   # what is no address there is one nobody can be reached at
+        roster_learn(m.roster, entry)   # an invalid address only makes the member unreachable
     return m.raft.failed == OK
 
 
@@ -670,7 +670,7 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
         last = entry.index
         blob_release(entry.data)
         count += 1
-        # now and then to the microsecond, and roughly each time: one command may take longer than thousands of others
+        # the coarse clock every time and the exact one occasionally: one command may outweigh thousands
         if clock_monotonic_coarse_ns() > deadline_ns or ((count & 63) == 0 and clock_monotonic_ns() > deadline_ns):
             break
     if count:
@@ -696,7 +696,7 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
     cdef size_t used = 0, i
     cdef uint64_t last = 0
     memset(&none, 0, sizeof(none))
-    # Of a machine that went back the first results may be those of entries that were answered before.
+    # After a rollback, the first results may belong to entries that were already answered.
     if m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index + count > index + 1:
         used = m.to_apply.data[m.apply_head].index + count - index - 1
     while m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index <= index:
@@ -765,7 +765,7 @@ cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcep
 
 
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
-    """The member stops for good: lease first, then everybody who waits is told."""
+    """Stop the member permanently: withdraw the lease first, then answer all callers."""
     cdef size_t i
     if m.stopped:
         return

@@ -1,4 +1,4 @@
-"""The structs of a group's replica on this host, and the numbers by which it tells what happened. See `member.pxd`."""
+"""The structs of a group's replica on this host, and its outcome and event codes. `member.pxd` has the functions."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -27,23 +27,23 @@ cdef enum Outcome:
     OUTCOME_UNKNOWN = 101       # it may or may not take effect
     OUTCOME_CLOSED = 102        # refused: the host is closing
     OUTCOME_FAILED = 103        # refused: the member has failed
-    OUTCOME_LOST = 104          # another leader's entry stands where this proposal stood: it never takes effect
+    OUTCOME_LOST = 104          # another leader overwrote the proposal's entry: it never takes effect
     OUTCOME_DIVERGED = 105      # why a member failed: its state is not the leader's
-    OUTCOME_GIVEN_UP = 106      # its time was up before anything had begun: it never will
+    OUTCOME_GIVEN_UP = 106      # it timed out before it started, and never will start
     OUTCOME_FULL = 107          # refused: the store has reached its limit of memory
-    OUTCOME_BEGUN_ANEW = 108    # why a member failed: its group was begun anew beside the one that counts it as a member
+    OUTCOME_BEGUN_ANEW = 108    # why a member failed: it founded a new group although its old one still exists
     OUTCOME_NEWER = 109         # why a member failed: the log has a kind of change that this build does not know
     OUTCOME_REFUSED = 121       # the state machine refused the command; the value says why
-    OUTCOME_SKIPPED = 122       # the state machine raised over the command, and nobody applies it
-    OUTCOME_RAISED = 123        # why a member failed: the same, and the machine cannot go back
+    OUTCOME_SKIPPED = 122       # the state machine raised for the command, and all members skip it
+    OUTCOME_RAISED = 123        # why a member failed: its machine raised and cannot roll back
 
 cdef enum EventKind:
     EVENT_ROLE = 1              # role, leader or term changed
     EVENT_LEADER_LOST = 2       # this member was the leader and is no longer
     EVENT_FAILED = 3
-    EVENT_MEMBERS = 5           # the configuration, or where somebody is, changed
+    EVENT_MEMBERS = 5           # the configuration or a member's address changed
     EVENT_STALLED = 4           # the disk stalled past its limit; leadership was given up
-    EVENT_MEMBERSHIP_STATUS = 6          # how this member stands with the others is another than before
+    EVENT_MEMBERSHIP_STATUS = 6          # this member's membership status changed
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over to `leader`
 
 cdef struct Event:
@@ -57,7 +57,7 @@ cdef struct Event:
 cdef enum BatchKind:
     BATCH_ENTRIES = 0           # apply them
     BATCH_DUMP = 1              # take a snapshot
-    BATCH_RESTORE = 2           # become what the snapshot at `index` and `term` holds; 0: what the machine was at first
+    BATCH_RESTORE = 2           # restore the snapshot at `index` and `term`; 0: the initial state
 
 cdef struct ApplyBatch:
     # For the thread of a state machine written in Python; see python_machine.pyx.
@@ -66,16 +66,16 @@ cdef struct ApplyBatch:
     Vec[Entry] entries
     uint64_t index
     uint64_t term
-    bint back                   # readers may still look at a later state
+    bint back                   # a rollback: readers may still be reading a later state
 
 cdef struct Applied:
-    # What came of one entry.
+    # The result of one entry.
     Blob* value
     int32_t code                # OUTCOME_OK or OUTCOME_REFUSED
 
 cdef struct Mark:
-    uint64_t index              # nobody applies the command here
-    uint64_t entry              # where the log says so
+    uint64_t index              # the index of the skipped command
+    uint64_t entry              # the index of the skip entry
     bint heeded
 
 cdef struct PythonMachine:
@@ -89,13 +89,13 @@ cdef struct PythonMachine:
     uint64_t restore_index      # of the snapshot that this generation began with
     uint64_t restore_term
     uint64_t handed             # the last entry that its thread was given
-    uint64_t behind             # nobody reads it before it has applied this again; 0 = it stands at `applied`
+    uint64_t behind             # no reads until this index is applied again; 0 = it is at `applied`
     # See skipped_commands.pyx.
     Vec[Mark] marks
-    uint64_t passed             # a leader has let the group go on up to here
+    uint64_t passed             # a leader has announced commits up to here
     uint64_t first_term         # of the first leader that this process has known; 0 = none yet
-    uint64_t raised             # the machine raised here, and no verdict is known; 0 = no
-    uint64_t proposed_term      # of the own proposal of a mark
+    uint64_t raised             # the machine raised at this index, and no decision is known; 0 = none
+    uint64_t proposed_term      # the term in which this member proposed a skip entry
     uint64_t asked_id           # the ReadIndex about it, and its answer
     uint64_t asked_index
     int64_t asked_ns            # CLOCK_MONOTONIC
@@ -133,9 +133,9 @@ cdef struct Answer:
 cdef struct SnapshotPeer:
     # A member that the leader sent a snapshot, until it has caught up; see transfer.pyx.
     uint64_t id
-    uint64_t index              # the entries behind it are kept
+    uint64_t index              # the entries after it are kept
     uint64_t bytes              # `total_bytes` there
-    uint64_t floor              # what it has of older snapshots is of no use to it any more
+    uint64_t floor              # partial downloads of snapshots below this index are useless
     int64_t heard_ns            # CLOCK_MONOTONIC, as the next
     int64_t offered_ns
     bint waiting                # the core waits for it to install a snapshot
@@ -152,17 +152,17 @@ cdef struct Transfer:
     # As leader.
     Vec[SnapshotPeer] peers
     uint64_t hold_bytes         # of entries that may be kept for one of them
-    # As the member behind. The leader's message waits until a file is here, whole, durable, and loaded beside the machine.
+    # As the receiver. The leader's message is held until the file is complete, durable and loaded.
     bint receiving
-    bint storing                # the snapshot thread is at it
+    bint storing                # the snapshot thread is working on it
     bint resuming               # ... and looks for what a former process received
     Message held                # owns its snapshot
     Download download
-    uint64_t left_index         # of the beginning of a file that a former process left; 0 = none, or it was looked at
+    uint64_t left_index         # of a partial file that an earlier process left; 0 = none, or already checked
     int64_t told_ns             # CLOCK_MONOTONIC, as the next: when the leader last heard of this member
     int64_t asked_ns            # when it was last asked for a piece
     int64_t patience_ns         # after which it is asked again
-    void* load                  # what `loaded` is of; null = none
+    void* load                  # the state loaded for `loaded`; null = none
     Snapshot loaded
     uint64_t installing         # adopted, and not yet durable in the log; 0 = none
 
@@ -171,20 +171,20 @@ cdef struct MemberSnapshots:
     Snapshotter* snapshotter
     uint64_t every              # entries between two snapshots; 0 = none are taken
     uint64_t applied_bytes      # commands applied since the last cut
-    uint64_t requested          # somebody asked for a snapshot that covers this index
-    uint64_t total_bytes        # of entries applied since the start, with what each costs beside its command
+    uint64_t requested          # a snapshot that covers this index was requested
+    uint64_t total_bytes        # of entries applied since the start, including their overhead
     uint64_t cut_bytes          # `total_bytes` at the cut of the running one
     uint64_t latest_bytes       # ... and at that of `latest`
     Snapshot latest             # whole and durable in a file; index 0 = none
     Snapshot previous           # the one before it
-    uint64_t marked             # the log on disk starts behind this index
+    uint64_t marked             # the log on disk starts after this index
     uint64_t compact_to         # entries up to here may leave memory; 0 = nothing to do
-    int64_t retry_ns            # CLOCK_MONOTONIC: none is begun before, since one failed
-    bint running                # one of this member's own
+    int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
+    bint running                # this member is taking a snapshot
     bint held_back              # entries are kept for a member that seems to be there and lacks them
-    int64_t look_ns             # CLOCK_MONOTONIC: when that is looked at again
+    int64_t look_ns             # CLOCK_MONOTONIC: when that is checked again
     bint renew                  # the file of `latest` is damaged
-    uint64_t pinned             # what the log has of this group up to here keeps many old segments; 0 = nothing does
+    uint64_t pinned             # this group's entries up to here keep many old segments alive; 0 = none
 
 cdef enum:
     HASHES_KEPT = 1024
@@ -227,12 +227,12 @@ cdef struct Member:
     Vec[PendingProposal] proposals
     size_t proposals_head
     uint64_t applied_term       # of the last entry that was applied
-    uint64_t hashed             # 1 + the index whose state the gauges have the hash of; 0 = of none
+    uint64_t hashed             # 1 + the index of the state hash in the gauges; 0 = none
     Vec[PendingRead] reads      # in the order of their ids
     uint64_t ticks
     Roster* roster              # the host's
     uint64_t connected_index    # the configuration that the transport was last brought in line with
-    int64_t differs_ns          # CLOCK_MONOTONIC: since when it is another than that of the host's own group; 0 = it is not
+    int64_t differs_ns          # CLOCK_MONOTONIC: since when it has differed from the first group's; 0 = equal
     Vec[Outgoing] outgoing
     Vec[Entry] to_apply
     size_t apply_head           # applied up to here
@@ -247,4 +247,4 @@ cdef struct Member:
     DiskLag disk_lag
     History history
     bint stalled
-    bint stopped                # failed or closed, and everybody was told
+    bint stopped                # failed or closed, and all callers were answered

@@ -1,4 +1,4 @@
-"""A member whose state machine is written in Python: what its thread is given, and in what order. The loop's thread."""
+"""Decides what work the thread of a Python state machine gets, and in what order. Loop thread only."""
 
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
@@ -11,8 +11,8 @@ from tenure._raft.types cimport Snapshot
 cdef enum:
     PIECES_MAGIC = 0x7072757465746E01   # the first 8 bytes of a dump; then each piece behind its size in 8 bytes
 
-# What the host is given in place of a compiled machine: dumps are `Pieces`, and what a file holds is only checked here, for the
-# machine's own thread reads it again. `apply` and `hash` are null.
+# The `StateMachine` that stands in for a Python machine. Its dumps are `Pieces`. Its loads only verify the file, which
+# the machine's thread reads again. `apply` and `hash` are null.
 cdef StateMachine python_face() noexcept nogil
 
 cdef struct Pieces:
@@ -31,13 +31,13 @@ cdef void pieces_free(Pieces* pieces) noexcept nogil    # null is fine
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
 # Gives the machine's thread what may be applied now. OK, or the code that the member must fail with.
 cdef int python_hand(Member* m) noexcept nogil
-# The machine becomes what a snapshot of somebody else holds, and goes on from there.
+# Makes the machine restore a snapshot received from another member.
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
-# It goes back to the member's own last snapshot, and applies again what came after.
+# Rolls the machine back to this member's last snapshot, and replays the later entries.
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
-# For good: the machine holds half a command and takes no snapshots. Nobody reads it any more.
+# Abandons a machine that has a half-applied command and no snapshots. It is never read again.
 cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
-# Its thread has applied everything up to `index`: whether that ends a way back.
+# The thread has applied everything up to `index`, which may complete a rollback.
 cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
 # Asks for a snapshot. False: there is no room to ask now.
 cdef bint python_ask_dump(Member* m) noexcept nogil

@@ -1,17 +1,18 @@
 """The loop's side of a state machine that is written in Python.
 
-Its thread pulls batches, in the order in which they were handed out, and submits what came of them; the loop never waits for
-it. A batch holds committed entries, or asks for a snapshot, or says which snapshot the machine is to become. With each of the
-last kind a new *generation* begins: what was handed out before it is void, as is everything that the thread still says of it.
+The machine's thread pulls batches in order and submits their results; the loop never waits for it. A batch holds
+committed entries, asks for a snapshot, or names a snapshot to restore. Each restore begins a new *generation*, which
+voids all earlier batches and their results.
 
     handed = the last entry given out;  offset of the log <= handed
-    behind = what the machine has to apply again before anybody may read it; 0 = it stands at `applied`
+    behind = what the machine has to apply again before it may be read; 0 = it is at `applied`
 
-While the machine is behind, this member has no lease and answers no read. It is, when it goes back (skipped_commands.pyx) and
-when it takes another member's snapshot. A machine without snapshots cannot go back: after half a command it is given up.
+While the machine is behind, this member has no lease and answers no reads. That happens during a rollback
+(skipped_commands.pyx) and while it restores another member's snapshot. A machine without snapshots cannot roll back, so
+it is abandoned after a half-applied command.
 
-Entries are handed out of the log itself, which keeps them until a later snapshot holds them, and no entry before it is settled
-whether its command counts.
+Entries are handed out straight from the log, which keeps them until a later snapshot covers them. An entry is held back
+until it is decided whether its command is skipped.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
@@ -232,7 +233,7 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.restore_index = m.python.handed = index
     m.python.restore_term = term
     m.snapshots.compact_to = 0      # until the next snapshot: these entries are wanted again
-    if m.python.dumping:            # nobody answers that any more
+    if m.python.dumping:            # that request will never be answered
         m.python.dumping = m.snapshots.running = False
 
 

@@ -1,6 +1,7 @@
-"""What a host has of each of its groups. The loop's thread; the opener before it.
+"""`Replica`: a host's state for one of its groups. Loop thread only, once it runs.
 
-Group 0 is the host's own: it says who belongs to all (see `group_sync.pyx`), and clients of other protocols meet no other.
+Group 0 is the host's first group. It defines the membership of all groups (see `group_sync.pyx`), and is the only one
+that front ends use.
 """
 
 from tenure._host.evaluator cimport Evaluator

@@ -9,8 +9,8 @@ from tenure._raft.types cimport Entry
 
 cdef enum SkipDecision:
     DECISION_APPLY = 0
-    DECISION_PENDING = 1         # nobody here may apply it, or what stands behind it, before more is known
-    DECISION_SKIP = 2            # the group passes over it
+    DECISION_PENDING = 1         # neither it nor later entries may be applied yet
+    DECISION_SKIP = 2            # the group skips it
 
 cdef Blob* skip_entry_encode(uint64_t index) noexcept nogil  # the data of an entry of kind ENTRY_HOST; null without memory
 cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil

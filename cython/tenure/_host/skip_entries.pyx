@@ -1,6 +1,6 @@
-"""The marks that stand in this member's log, committed or not, so that what is handed to the machine can be looked up in them.
+"""An index of the skip entries in this member's log, committed or not, consulted before commands are applied.
 
-There are hardly ever any. One that is overwritten goes; so does one that a snapshot has behind itself.
+It is almost always empty. An entry is dropped when it is overwritten or a snapshot covers it.
 """
 
 from libc.stddef cimport size_t
@@ -60,7 +60,7 @@ cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexc
     cdef size_t i = m.python.marks.size
     while count and i > 0:
         i -= 1
-        # overwritten, or a snapshot has it behind itself
+        # overwritten, or covered by a snapshot
         if m.python.marks.data[i].entry >= entries[0].index or m.python.marks.data[i].entry <= m.raft.log.offset:
             m.python.marks.remove(i)
     for i in range(count):

@@ -1,25 +1,26 @@
-"""A command that makes a state machine raise is passed over by all members, or by none.
+"""A command that makes a state machine raise is skipped by all members, or by none.
 
-The leader applies first: nobody else hears that an entry is committed before the leader's machine has taken it
-(`leader_applies_first`). So, where the leader's machine raises, nobody has applied that command, and the leader alone decides:
-it proposes an entry that names the index, goes back to its last snapshot, and applies again what came before. Once that entry
-is committed everybody passes over the command, also after a restart, for the entry stands in every log that has the command
-and reaches beyond it:
+The leader applies first: no member learns of a commit before the leader's machine has applied it
+(`leader_applies_first`). So if the leader's machine raises, no member has applied the command, and the leader decides. It
+proposes a skip entry, rolls back to its last snapshot, and replays the earlier commands. Once the skip entry is
+committed, all members skip the command. That survives restarts, because every log that extends past the command contains
+the skip entry:
 
-    mark = an entry of the log that names an earlier index;  committed => nobody applies the command there
+    skip entry = an entry that names an earlier index;  committed => no member applies the command there
 
-    passed >= index          =>  some leader's machine has taken the command, or the mark was committed before
+    passed >= index          =>  some leader's machine has taken the command, or the skip entry was committed before
     term(index) < first_term =>  one may have: the command is older than the first leader that this process has known
 
-The first is known from every message of a leader, but not for long: a commit index is written only when something else is. So
-what an earlier life of the group has left counts as taken, whether this member had it or got it since. Its caller may have been
-answered, and to erase what was acknowledged is worse than to stop over a command that nobody had applied. A member that raises
-at such an index asks the leader, by a ReadIndex, how far the log reaches that may hold the mark. If it holds none, the machine
-here is not the one that took the command: it has diverged, and the member stops and says so. It decides nothing itself, also
-when it comes to lead.
+Every leader message updates `passed`, but it is not durable: a commit index is written only along with other data. So
+commands from before this process started count as applied, whenever this member received them. Their callers may have
+been answered, and erasing an acknowledged write is worse than stopping needlessly.
 
-A leader that dies before its mark is committed leaves the decision to the next one, whose machine will raise as well. If that
-does not, the machine is not deterministic; a mark that comes after all finds members that have applied the command: they go
+A member that raises at such an index uses a ReadIndex to learn how far into the log a skip entry could be. If there is
+none, its machine differs from the one that applied the command, and the member stops as diverged. It never decides to
+skip such a command, even if it becomes leader.
+
+If a leader dies before its skip entry commits, the next leader's machine raises too, and that leader decides. If it does
+not raise, the machine is not deterministic. Should the skip entry still commit, members that applied the command roll
 back.
 """
 
@@ -36,7 +37,7 @@ from tenure._raft.raft cimport raft_propose_host, raft_read_index
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:
-    ASK_AGAIN_NS = 300000000    # a question that a leader took along
+    ASK_AGAIN_NS = 300000000    # the leader may have died with the request
 
 
 cdef int diverged(Member* m, uint64_t index) noexcept nogil:
@@ -47,7 +48,7 @@ cdef int diverged(Member* m, uint64_t index) noexcept nogil:
 
 
 cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
-    """A mark was committed: was its command applied here before anybody knew?"""
+    """A skip entry was committed. Handle the case that its command was already applied here."""
     cdef Mark* mark
     cdef bint again = False
     cdef size_t i
@@ -68,7 +69,7 @@ cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef bint ask(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """How far does the log reach that may hold the mark? The answer comes into `asked_index`. True: a question was put."""
+    """Ask how far into the log a skip entry could be; the answer arrives in `asked_index`. True if a request was made."""
     if m.python.asked_ns != 0 and monotonic_ns - m.python.asked_ns < ASK_AGAIN_NS:
         return False
     m.python.asked_ns = monotonic_ns
@@ -78,7 +79,7 @@ cdef bint ask(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint propose(Member* m, int64_t now_ns) noexcept nogil:
-    """As the leader, once a term. True: there is something to send."""
+    """As leader, propose the skip entry, once per term. True if there is something to send."""
     cdef Blob* payload
     cdef int code
     if m.python.proposed_term == m.raft.term:

@@ -1,4 +1,4 @@
-"""What callers ask of a host from outside its loop, and how the loop takes it."""
+"""Submissions: the requests that other threads make to a host's loop."""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
@@ -25,7 +25,7 @@ cdef enum SubmissionKind:
     SUBMIT_DROP_DEPENDENT = 12
     SUBMIT_MEMBERSHIP_STATUS = 15        # answered with `peer_info_report`
     SUBMIT_ASSIGN = 16          # payload: an Assignment; argument: the peer that it is for
-    SUBMIT_MEET = 17            # payload: an address; argument: the member that may be there: ask it who it is
+    SUBMIT_MEET = 17            # payload: an address; argument: the expected member id. Asks that host for its identity
     SUBMIT_DELIVER = 13         # as SUBMIT_PROPOSE, wherever the leader is; answered once it is applied here
     SUBMIT_PEERS = 21           # answered with `links_peers`
     SUBMIT_CREDENTIALS = 20     # members_tls, clients_tls
@@ -38,7 +38,7 @@ cdef struct Submission:
     uint32_t group
     uint64_t argument
     Blob* payload
-    # Of a state machine in Python: what it says is void once the member has begun another generation.
+    # For a Python state machine: its reports are void once the member has begun another generation.
     uint32_t generation
     Applied* results
     size_t results_count

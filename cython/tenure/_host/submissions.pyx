@@ -83,8 +83,8 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
     elif s.kind == SUBMIT_CAMPAIGN:
         answer(s, m, raft_campaign(m.raft, now_ns))
     elif s.kind == SUBMIT_CHANGE:
-        # The proposer has judged the change by the configuration of that index, and the roster that goes with it. What the
-        # core looks at is less: it knows no addresses, and not who was a member once.
+        # The proposer validated the change against the configuration at that index and its roster. The core checks less:
+        # it knows neither addresses nor former members.
         if m.raft.role == LEADER and s.argument >> 1 != m.raft.configuration_index:
             answer(s, m, ERR_CHANGE_PENDING)
             return
@@ -126,7 +126,7 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
 
 
 cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept nogil:
-    """What the thread of a state machine in Python says."""
+    """Handle a report from the thread of a Python state machine."""
     if s.kind == SUBMIT_APPLIED:
         member_applied(m, s.argument, s.results, s.results_count, now_ns)
         s.results_count = 0
@@ -202,7 +202,7 @@ cdef void take_credentials(Host* host, const Submission* s) noexcept nogil:
 
 
 cdef void sort_by_groups(Host* host, Submission** taken, size_t count) noexcept nogil:
-    """Those of each group stand together, in their order, so that its proposals become one append."""
+    """Sort submissions stably by group, so that each group's proposals become one append."""
     cdef Submission* sorted_[MAX_SUBMISSIONS]
     cdef uint32_t begin[MOST_GROUPS + 1]
     cdef size_t i

@@ -1,4 +1,4 @@
-"""What keeps the group's time going on one host: see `timekeeper.pyx`. The loop's thread; the opener before it."""
+"""Keeps the group's time running on one host. Loop thread only, once it runs."""
 
 from libc.stdint cimport int64_t
 

@@ -1,4 +1,4 @@
-"""The group's time on one host, between the pure core that reckons it and the world.
+"""Connects the core's group time to this machine's clocks, the state machine and the data directory.
 
     wall clock, directory ---> raft.time ---> state machine, directory
 
@@ -18,7 +18,7 @@ from tenure._storage.time_note cimport time_note_read
 
 cdef enum:
     NOTED_WITHIN_NS = 5000000       # a note that is right within this is not renewed
-    NOTE_EVERY_NS = 1000000000      # and none is, more often than that
+    NOTE_EVERY_NS = 1000000000      # the minimum interval between two notes
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:

@@ -32,7 +32,7 @@ struct Waiter {
 
 inline Waiter* waiter_new() noexcept {
     auto* waiter = new (std::nothrow) Waiter{};
-    // relaxed: nobody else knows it yet
+    // relaxed: not shared yet
     if (waiter != nullptr) waiter->references.store(2, std::memory_order_relaxed);
     return waiter;
 }
@@ -41,7 +41,7 @@ inline void waiter_free(Waiter* waiter) noexcept { delete waiter; }
 
 inline Inbox* inbox_new() noexcept {
     auto* inbox = new (std::nothrow) Inbox{};
-    // relaxed: nobody else knows it yet
+    // relaxed: not shared yet
     if (inbox != nullptr) inbox->references.store(1, std::memory_order_relaxed);
     return inbox;
 }

@@ -28,7 +28,7 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
         void* tag                   # the caller's own
 
     Waiter* waiter_new() noexcept   # two references
-    void waiter_free(Waiter* waiter) noexcept       # one that nobody else knows; null is fine
+    void waiter_free(Waiter* waiter) noexcept       # for a waiter that was never shared; null is fine
     Inbox* inbox_new() noexcept     # one reference
     Inbox* inbox_retain(Inbox* inbox) noexcept
 
@@ -37,7 +37,7 @@ cdef enum Claim:
     CLAIM_OPEN = 0              # nothing has begun: the caller may still take it back
     CLAIM_TAKEN = 1             # handed on: from here on the outcome may be unknown
     CLAIM_GIVEN_UP = 2          # the caller does not wait any more
-    CLAIM_IN_DOUBT = 3          # handed on before, and nobody knows what became of that: only an answer ends the doubt
+    CLAIM_IN_DOUBT = 3          # an earlier send has an unknown outcome; only an answer ends the doubt
 
 cdef struct Caller
 
@@ -47,10 +47,10 @@ cdef struct Completion:
     void (*done)(
         Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
     uint32_t claim              # as a waiter's, but for the loop thread alone
-    const Caller* behind        # on whose behalf it stands here: the claim is theirs; null: its own
+    const Caller* behind        # the caller that it acts for, whose claim applies; null: its own
 
 cdef struct Caller:
-    # Who wants the outcome: one of the two, or nobody.
+    # The receiver of an outcome: a waiter, a completion, or neither.
     Waiter* waiter
     Completion* completion
 
@@ -66,9 +66,9 @@ cdef int waiter_wait(Waiter* waiter, int64_t deadline_ns) noexcept nogil
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil
 # Before something is handed on for this caller. False: it has given up, and nothing may begin.
 cdef bint caller_take(const Caller* caller) noexcept nogil
-# What was handed on was certainly not carried out, this time or before. False: nobody wants it to begin again.
+# The operation was certainly never executed, so reopen the claim. False if the caller has given up.
 cdef bint caller_put_back(const Caller* caller) noexcept nogil
-# It will be handed on again, although nobody knows what became of it: a caller that gives up from here on learns no outcome.
+# The operation is resent although its outcome is unknown. A caller that gives up from now on gets "unknown".
 cdef void caller_doubt(const Caller* caller) noexcept nogil
 cdef bint caller_gave_up(const Caller* caller) noexcept nogil
 # For either kind of caller; takes over `value`.

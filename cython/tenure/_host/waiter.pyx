@@ -5,7 +5,7 @@ its loop's inbox, which costs one descriptor write for all completions until the
 its reference, and the last holder frees the memory. Whether the operation goes on is decided by one word, the claim:
 
     the loop     OPEN -> TAKEN        before it hands the operation on; TAKEN -> OPEN when it came back undone
-                 any  -> IN_DOUBT     when nobody knows what became of it and it is handed on again
+                 any  -> IN_DOUBT     when its outcome is unknown and it is handed on again
     the caller   any  -> GIVEN_UP     what was OPEN never begins; of everything else the outcome is unknown to the caller
 """
 

@@ -13,7 +13,7 @@ cdef struct Buffer:
     size_t capacity             # begin <= end <= capacity
 
 
-# Room for `count` (not 0) more bytes at the end, or null: they would make more than `limit`, or there is no memory.
+# Reserves `count` (not 0) more bytes at the end. Null if that would exceed `limit`, or without memory.
 cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept nogil
 # Gives the memory back.
 cdef void buffer_release(Buffer* buffer) noexcept nogil

@@ -1,4 +1,4 @@
-"""The growth of `Buffer` (see `buffer.pxd`), and a Python view of one for tests."""
+"""Grows and compacts a `Buffer`, and gives tests a Python view of one."""
 
 cimport cython
 from libc.stdlib cimport free, malloc

@@ -1,4 +1,4 @@
-"""The transport's sockets: its other modules open, look at and close them by these."""
+"""Opens, watches and closes the sockets of the peer transport."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -9,21 +9,21 @@ cdef enum:
     RESOLVER_SLOT = 0xFFFFFE
     BACKOFF_START_NS = 20 * 1000 * 1000
 
-# Around whatever may call back. The last to leave frees what was closed meanwhile, the transport itself if that was.
+# Call around anything that may call back. The outermost `leave` frees what was closed meanwhile, even the transport.
 cdef void enter(Transport* t) noexcept nogil
 cdef void leave(Transport* t) noexcept nogil
 
 cdef bint watch(Transport* t, int operation, int fd, uint64_t token, uint32_t events) noexcept nogil   # epoll_ctl; False: errno
 cdef uint64_t token_of(uint32_t generation, uint32_t slot) noexcept nogil
-# Whether to be told that the kernel takes bytes again. May close the connection.
+# Enables or disables EPOLLOUT. May close the connection.
 cdef void want_writable(Transport* t, Connection* c, bint wanted) noexcept nogil
 
-cdef Peer* find_peer(Transport* t, uint64_t id) noexcept nogil             # null: nobody of that id
-# To be reported once, until the peer is connected with an empty queue again.
+cdef Peer* find_peer(Transport* t, uint64_t id) noexcept nogil             # null: no such peer
+# Reports the peer as unreachable, only once until it is connected with an empty queue again.
 cdef void note_trouble(Transport* t, Peer* peer) noexcept nogil
 
 cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nogil     # twice is fine
-# The next address of the peer; after the last one a while passes.
+# Dials the peer's next address. After the last one there is a delay.
 cdef void dial(Transport* t, Peer* peer, int64_t monotonic_ns) noexcept nogil
 cdef void redial_soon(Peer* peer) noexcept nogil
 cdef void take_answers(Transport* t) noexcept nogil                        # of the resolver

@@ -1,9 +1,9 @@
 """Sockets of the transport: opened, accepted, dialled, closed. See `transport.pxd` for the whole.
 
-Connections live in slots; an epoll token is a tag, a generation and a slot, so that an event for a connection that was closed
-earlier in the same batch finds nothing. Callbacks may close anything: every public function of the transport counts itself in
-and out (`enter`, `leave`), a closed connection keeps its memory until the outermost one leaves, and the code that
-called back looks at `fd` before going on.
+Connections live in slots; an epoll token is a tag, a generation and a slot, so that an event for a connection that was
+closed earlier in the same batch finds nothing. Callbacks may close anything: every public function of the transport
+counts itself in and out (`enter`, `leave`), a closed connection keeps its memory until the outermost one leaves, and the
+code that called back checks `fd` before it continues.
 
     a peer without `outbound` is dialled at `dial_at_ns`: one address after the other, and then a while passes
 """
@@ -47,7 +47,7 @@ cdef enum:
     STEADY_NS = 1000 * 1000 * 1000          # a connection that lived that long makes the backoff start anew
 
 
-# ---- who is on the stack
+# ---- reentrancy
 
 cdef void enter(Transport* t) noexcept nogil:
     t.depth += 1
@@ -229,7 +229,7 @@ cdef void need_resolver(Transport* t) noexcept nogil:
 
 
 cdef void dial(Transport* t, Peer* peer, int64_t monotonic_ns) noexcept nogil:
-    """The next address of the peer; after the last one a while passes."""
+    """Dial the peer's next address. After the last one there is a delay."""
     cdef const SocketAddress* address = NULL
     cdef Connection* c
     cdef RouteStep step
@@ -285,7 +285,7 @@ cdef void accept_some(Transport* t) noexcept nogil:
             if errno == EINTR or errno == ECONNABORTED:
                 continue
             if errno != EAGAIN:
-                # out of descriptors or memory: the listener stays readable, so look away until the next tick
+                # out of descriptors or memory: the listener stays readable, so stop watching it until the next tick
                 t.accepting = not watch(t, EPOLL_CTL_MOD, t.listen_fd, token_of(0, LISTENER_SLOT), 0)
             return
         t.statistics.accepted += 1

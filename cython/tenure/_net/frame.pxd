@@ -1,4 +1,4 @@
-"""Frames: how one message stands in the byte stream between two hosts. Pure functions over memory; any thread.
+"""Frames delimit the messages in the byte stream between two hosts. Pure functions; any thread.
 
     offset  bytes
     0       4       magic "TNRE"
@@ -10,7 +10,8 @@
     16      4       CRC-32C of bytes 0 to 15 and the payload
     20              payload
 
-Numbers are little-endian. The length is judged before anything is allocated for it, the checksum before the payload is read.
+Numbers are little-endian. The length is checked before anything is allocated for it, the checksum before the payload is
+read.
 """
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
@@ -24,7 +25,7 @@ cdef enum FrameType:
     FRAME_WELCOME = 2
     FRAME_REFUSED = 3
     FRAME_MESSAGE = 4           # message_codec.pxd
-    FRAME_DATA = 5              # bytes of the host's own; the group says of which kind
+    FRAME_DATA = 5              # the host's own data; the group field holds its kind
 
 cdef enum FrameResult:
     FRAME_WHOLE = 0

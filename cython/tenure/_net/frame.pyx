@@ -1,4 +1,4 @@
-"""Frames between hosts: see `frame.pxd`. Nothing here keeps state; hostile bytes are the expected input."""
+"""Parses and seals the frames that `frame.pxd` describes. Stateless, and safe for hostile input."""
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
@@ -68,7 +68,7 @@ cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload
 
 def build(uint8_t type, uint32_t group, bytes payload not None) -> bytes:
     """A whole frame. The type may be one that no host knows: tests send those too."""
-    cdef bytes frame = bytes(FRAME_HEADER_BYTES) + payload  # a fresh object that nobody else sees yet
+    cdef bytes frame = bytes(FRAME_HEADER_BYTES) + payload  # a fresh object, not shared yet
     frame_seal(<char*>frame, type, group, <uint32_t>len(payload))
     return frame
 

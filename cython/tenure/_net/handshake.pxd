@@ -1,13 +1,12 @@
-"""The handshake of two hosts: who dials, who answers, and which start of a host is the living one. Pure functions, any thread.
+"""The handshake in which two hosts check each other's identity and incarnation. Pure functions, any thread.
 
-The dialler sends HELLO, the other side answers WELCOME with the same fields about itself, or REFUSED with its reason, and
-closes. Both judge the other's words by the same rules, so that a copied or stale identity is refused in either direction: a
-dialler may answer a WELCOME with REFUSED.
+The dialler sends HELLO. The listener answers WELCOME with the same fields about itself, or REFUSED with a reason and
+closes. Both sides apply the same rules, so a dialler may also answer a WELCOME with REFUSED.
 
-A host directory counts its starts (synced before the first packet), a process draws a nonce. Of two processes with one identity
-the higher start counter is the living one; with equal counters the directory was copied and the second to come is refused
-(H28). What is known of a peer's incarnations lasts as long as this process. Who is refused so hears what is known: the
-greatest start counter, whether that start seems to be alive, and the last entry that it acknowledged (lease rule 11).
+A data directory counts its starts (synced before the first packet), and each process draws a nonce. Of two processes with
+one identity, the higher start counter wins. Equal counters mean a copied directory, and the second to connect is refused
+(H28). A process remembers its peers' incarnations until it exits. The refusal tells the host its highest known start
+counter, whether that start seems alive, and the last entry that it acknowledged (lease rule 11).
 
 HELLO and WELCOME: lowest and highest protocol version 2 bytes each, four zeros, cluster id 16, from 8, to 8, start counter 8,
 nonce 8. REFUSED: code 4, alive 4, start counter 8, term 8, index 8, group nonce 8. Numbers are little-endian. In a WELCOME both
@@ -55,9 +54,9 @@ cdef struct Hello:
     uint64_t nonce
 
 cdef struct Refused:
-    # What who is refused learns. Of a host that is no peer nothing is known: then all but code and nonce is 0.
+    # What a refused host is told. For a host that is not a peer, all fields but the code and nonce are 0.
     Refusal code
-    bint alive                  # the start that is known of this host was heard a moment ago: it runs beside the refused one
+    bint alive                  # the known start of this host was heard just now, so both are running
     uint64_t start_counter      # the greatest that is known of this host
     uint64_t word_term          # the last entry that this host is known to have acknowledged; index 0: none
     uint64_t word_index
@@ -73,7 +72,7 @@ cdef void hello_encode(const Hello* hello, char* into) noexcept nogil
 cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogil
 cdef void refused_encode(const Refused* refused, char* into) noexcept nogil
 cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept nogil
-# Version, cluster and target of what the other side says, against what this host is (`mine.from_`). Who it is comes after.
+# Checks the other side's version, cluster and target against this host (`mine.from_`). Its identity is checked later.
 cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil
-# Whether this start of a host may speak beside what is `known` of it.
+# Checks a host's start against its `known` incarnation.
 cdef Refusal incarnation_judge(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil

@@ -1,4 +1,4 @@
-"""Who may speak: see `handshake.pxd`. The functions decide; the transport acts on it and counts."""
+"""Encodes, decodes and checks handshake frames. The transport acts on the results."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset

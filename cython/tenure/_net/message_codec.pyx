@@ -1,4 +1,4 @@
-"""Messages of the Raft core to bytes and back: see `message_codec.pxd`.
+"""Encodes and decodes Raft messages in the format that `message_codec.pxd` describes.
 
 Decoding trusts nothing: every count is compared with the bytes that are left before memory is asked for, so that what a hostile
 message makes us allocate is at most about twice its own size. What the fields mean together is the core's to judge.
@@ -176,7 +176,7 @@ cdef CodecResult get_entries(const char** at, const char* end, uint32_t count, V
     if count and not into.reserve(count):
         return CODEC_NO_MEMORY
     if count > 1:
-        # an entry's header on the wire is longer than what its payload needs beside itself in a block
+        # an entry's wire header is larger than its payload's overhead in a block
         block = blob_block_new(end - at[0])
         if block == NULL:
             return CODEC_NO_MEMORY

@@ -2,7 +2,7 @@
 
 A second copy of OpenSSL in one process is a known source of crashes, where one finds the other's functions. So none is
 linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. Only where
-the interpreter has it compiled in and hidden, so that nothing can be mistaken for it, the system's is loaded beside it. The
+the interpreter has it compiled in and hidden, so that nothing can be mistaken for it, the system's is loaded as well. The
 table is filled once, before the first context, and never changes; any thread may call what is in it.
 """
 

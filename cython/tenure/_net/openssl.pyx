@@ -1,4 +1,4 @@
-"""Finds the interpreter's own OpenSSL: see `openssl.pxd`."""
+"""Finds the interpreter's own OpenSSL library and fills the table of its functions."""
 
 import os
 import threading

@@ -1,14 +1,14 @@
-"""The steps from a connected socket to a peer's connection. Each may close it, and call back."""
+"""The steps that turn a connected socket into an authenticated peer connection. Each may close it and call back."""
 
 from tenure._net.frame cimport Frame
 from tenure._net.transport_state cimport Connection, Transport
 
-cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil    # TCP has an answer to who dialled
+cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil    # the dialler's TCP connect has finished
 
-cdef void secure(Transport* t, Connection* c) noexcept nogil               # one step towards TLS, of who dialled
-cdef void secure_stranger(Transport* t, Connection* c) noexcept nogil      # the same of who was dialled, as time allows
+cdef void secure(Transport* t, Connection* c) noexcept nogil               # one TLS handshake step, as the dialler
+cdef void secure_stranger(Transport* t, Connection* c) noexcept nogil      # the same as the listener, if time allows
 cdef void insecure_close(Transport* t, Connection* c) noexcept nogil       # TLS has failed
-cdef void refuse_in_the_clear(Transport* t, Connection* c) noexcept nogil  # one of two speaks TLS
+cdef void refuse_in_the_clear(Transport* t, Connection* c) noexcept nogil  # only one side speaks TLS
 
 # A peer that shook hands turns out to be of a build whose messages this one cannot read.
 cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil

@@ -1,8 +1,8 @@
-"""Who is at the other end: from a socket that is connected to a peer whose messages count.
+"""Authenticates the other end of a connection, so that its messages can be accepted.
 
-TLS first, where there are credentials; then a HELLO by who dialled and a WELCOME, each with identity, start counter and nonce
-(`handshake.pxd` judges them). A refused host is told why, in a frame that can be told from TLS if it came in the clear. A
-host of this cluster that is no peer yet may say one thing, its introduction, before it is refused.
+TLS comes first, if there are credentials. Then the dialler sends HELLO and the listener WELCOME, each with identity,
+start counter and nonce (`handshake.pxd` checks them). A refused host is told why; a plaintext refusal is distinguishable
+from TLS. A host of this cluster that is not a peer yet may send one frame, its introduction, before it is refused.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -51,7 +51,7 @@ cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil:
 
 
 cdef void secure(Transport* t, Connection* c) noexcept nogil:
-    """One step towards a connection that nobody else reads, to a host that has proved who it is."""
+    """Do one step of the TLS handshake."""
     tls_shake(c.tls)
     if c.tls.state == TLS_SECURE:
         want_writable(t, c, False)
@@ -101,7 +101,7 @@ cdef void insecure_close(Transport* t, Connection* c) noexcept nogil:
 
 
 cdef void refuse_in_the_clear(Transport* t, Connection* c) noexcept nogil:
-    """Of two hosts one speaks TLS and the other does not: a frame that both can tell from TLS says so to who dialled."""
+    """Only one of the two hosts speaks TLS. Tell the dialler, in a frame that both can distinguish from TLS."""
     cdef char unread[4096]
     cdef Hello nobody
     recv(c.fd, unread, sizeof(unread), 0)                 # closing a socket with unread bytes would take the answer back
@@ -198,7 +198,7 @@ cdef Refusal judge(Transport* t, const Hello* theirs, Peer* peer) noexcept nogil
 
 
 cdef void adopt(Transport* t, Peer* peer, const Hello* theirs) noexcept nogil:
-    """This is the living start of the peer: whatever an earlier one left open is closed."""
+    """Accept this as the peer's current incarnation, and close the connections of earlier ones."""
     if peer.incarnation.known and theirs.start_counter > peer.incarnation.start_counter:
         if peer.inbound != NULL:
             connection_close(t, peer.inbound, CLOSE_SUPERSEDED)
@@ -210,7 +210,7 @@ cdef void adopt(Transport* t, Peer* peer, const Hello* theirs) noexcept nogil:
 
 
 cdef bint may_meet(const Transport* t, const Hello* theirs) noexcept nogil:
-    """One stranger at a time, and nobody who claims to be this host."""
+    """Allow one unknown host at a time, and none that claims this host's id."""
     return (
         t.callbacks.introduced != NULL and t.stranger == NULL and theirs.from_ != 0 and theirs.from_ != t.identity.from_
     )
@@ -279,7 +279,7 @@ cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept n
 
 
 cdef void on_introduction(Transport* t, Connection* c, const Frame* frame) noexcept nogil:
-    """Where who is in the cluster may be news; whether the stranger is among them shows when it dials again."""
+    """Pass on an unknown host's roster. If that makes it a peer, its next connection is accepted."""
     cdef Refused refused
     t.callbacks.introduced(t.callbacks.context, c.stranger_id, frame.group, frame.payload, frame.payload_bytes)
     memset(&refused, 0, sizeof(refused))

@@ -14,7 +14,7 @@ from tenure._net.tcp cimport SocketAddress
 
 cdef enum:
     NAME_BYTES = 256            # a name has 253 characters at most; the end marked by a zero
-    NAME_ADDRESSES = 8          # of one name; more are not looked at
+    NAME_ADDRESSES = 8          # per name; further ones are ignored
 
 cdef struct Lookup:
     uint64_t peer               # the asker's own
@@ -36,7 +36,7 @@ cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
         uint32_t under_way      # asked and not taken back; the loop's
         uint64_t last_number    # the loop's
         atomic[uint32_t] stopping
-        atomic[uint32_t] owners     # loop and thread; who leaves last frees it
+        atomic[uint32_t] owners     # the loop and the thread; the last to let go frees it
 
     Resolver* resolver_new() noexcept
     void resolver_delete(Resolver* resolver) noexcept
@@ -44,7 +44,7 @@ cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
 
 cdef Resolver* resolver_start() noexcept nogil              # null without memory, descriptor or thread
 cdef int resolver_descriptor(const Resolver* resolver) noexcept nogil       # for epoll, EPOLLIN
-# The number of the question; 0: too much waits, or no memory.
+# Queues a lookup and returns its number; 0 if the queue is full or memory is short.
 cdef uint64_t resolver_ask(Resolver* resolver, uint64_t peer, const char* name) noexcept nogil
 # After the descriptor was readable, until null. The caller frees what it gets with `free`.
 cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil

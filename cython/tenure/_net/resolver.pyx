@@ -1,7 +1,7 @@
-"""The resolver: see `resolver.pxd` for what it is and who may call it.
+"""The resolver thread, which calls `getaddrinfo` so that the loop never waits for DNS.
 
-`getaddrinfo` waits for as long as the machine's settings say, half a minute where no server of names answers, and nothing ends
-it early. So the end of a host does not wait for it: the thread, which then owns what it uses alone, frees that when it is back.
+`getaddrinfo` cannot be interrupted, and takes half a minute if no name server answers. So a stopping host does not wait
+for it. The thread then becomes the sole owner of its memory, and frees it when the call returns.
 """
 
 from libc.stdint cimport uint64_t
@@ -19,7 +19,7 @@ from tenure._net.socket cimport SOCK_STREAM, addrinfo, freeaddrinfo, getaddrinfo
 
 cdef enum:
     LOOKUPS = 256               # under way at once; so neither queue is ever full
-    PATIENCE_NS = 200000000     # of who ends the thread
+    PATIENCE_NS = 200000000     # how long `resolver_stop` waits for the thread
 
 
 cdef void look_up(Lookup* lookup) noexcept nogil:
@@ -115,7 +115,7 @@ cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil:
     cdef void* lookup = NULL
     if queue_pop_batch(&resolver.answered, &lookup, 1) == 0:
         loop_wakeup_drain(&resolver.loop)
-        loop_wakeup_arm(&resolver.loop)             # before the last look: what comes later writes the descriptor again
+        loop_wakeup_arm(&resolver.loop)             # before the last check, so that later answers write the descriptor
         if queue_pop_batch(&resolver.answered, &lookup, 1) == 0:
             return NULL
     resolver.under_way -= 1

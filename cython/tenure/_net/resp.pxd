@@ -1,7 +1,7 @@
-"""The Redis protocol: requests are found in a client's input, replies are appended to its output. One thread at a time.
+"""The Redis protocol (RESP): parses requests from a client's input and appends replies. One thread at a time.
 
-Nothing here knows what a command means. A request's arguments are places in the input, never copies; the input may move
-between two calls, since a place counts from the start of the request.
+Nothing here interprets commands. Arguments are offsets from the start of the request, never copies, so the input buffer
+may move between calls.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t

@@ -1,10 +1,10 @@
 """RESP2 and RESP3 as a server speaks them: an incremental parser of requests, and builders of replies.
 
-A request is an array of byte strings (`*2\\r\\n$3\\r\\nGET\\r\\n$1\\r\\nk\\r\\n`) or a line of words (`GET k\\r\\n`).
-The parser keeps what it has understood and never looks at those bytes again, so that input which arrives byte by byte
-costs no more than input which arrives whole. Every announced number is judged before anything is stored or awaited for
-it, and what is stored grows with the bytes that came, never with the bytes that were announced. Input that breaks the
-protocol ends in one error text and cannot be read on: where the next request would begin is unknown.
+A request is an array of byte strings (`*2\\r\\n$3\\r\\nGET\\r\\n$1\\r\\nk\\r\\n`) or a line of words (`GET k\\r\\n`). The
+parser keeps what it has understood and never reads those bytes again, so that input which arrives byte by byte costs no
+more than input which arrives whole. Every announced number is checked before anything is stored or awaited for it, and
+what is stored grows with the bytes that came, never with the bytes that were announced. Input that breaks the protocol
+ends in one error text and cannot be read on: where the next request would begin is unknown.
 
 The texts of the errors are those that clients know from Redis.
 """

@@ -1,9 +1,9 @@
-"""A route: where a peer may be found, and what of it is to be tried next. Data of the transport's peers; the loop's thread.
+"""A route: a peer's possible addresses, and which to try next. Loop thread only.
 
-A peer has up to three places, each a host and a port; the host is a numeric address or a name, which has several addresses. One
-round tries every address of every place, beginning with the place where the peer was reached last. A name is looked up anew
-in each round. Where the servers of names are silent or know nothing, the addresses of the last answer are tried: a peer is not
-lost because they are. Another program may answer there: the handshake finds out.
+A peer has up to three destinations, each a host and a port. A host is a numeric address, or a name that may have several.
+One round tries every address of every destination, starting with the one that worked last. Names are resolved again in
+each round. If that fails, the previous addresses are used, so that a DNS outage does not cut off a peer. The handshake
+detects if another program answers there.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
@@ -16,13 +16,13 @@ cdef enum:
 
 cdef enum Trouble:
     TROUBLE_NONE = 0
-    TROUBLE_NAME = 1            # nobody has this name
-    TROUBLE_NAMES = 2           # the servers of names do not answer
-    TROUBLE_REFUSED = 3         # nobody listens there
+    TROUBLE_NAME = 1            # the name does not resolve
+    TROUBLE_NAMES = 2           # the name servers do not answer
+    TROUBLE_REFUSED = 3         # the connection was refused
     TROUBLE_TIMEOUT = 4
-    TROUBLE_UNREACHABLE = 5     # no way leads there
+    TROUBLE_UNREACHABLE = 5     # no route to the host
     TROUBLE_TURNED_AWAY = 6     # the handshake was refused, by either side
-    TROUBLE_BROKEN = 7          # somebody hung up, or talks nonsense
+    TROUBLE_BROKEN = 7          # the connection was closed, or broke the protocol
     TROUBLE_KINDS = 8
 
 cdef enum RouteStep:
@@ -53,12 +53,12 @@ cdef struct Route:
     SocketAddress dialled       # the last one that was handed out
     SocketAddress met_address   # where the peer was met last; outlives a change of places
     Destination met
-    int64_t patience_ns         # CLOCK_MONOTONIC: so long the present place waits for its name; 0: it has not begun to
+    int64_t patience_ns         # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
 
 # False when a host is empty or too long; the route is as it was.
 cdef bint route_set(Route* route, const Destination* places, uint32_t count) noexcept nogil
 cdef bint route_has(const Route* route, const Destination* places, uint32_t count) noexcept nogil
-# Whether a name has to be looked up before anybody can be dialled.
+# Whether a name must be resolved before dialling.
 cdef bint route_needs_names(const Route* route) noexcept nogil
 # `resolver` may be null: no thread could be started.
 cdef RouteStep route_next(

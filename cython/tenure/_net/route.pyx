@@ -1,4 +1,4 @@
-"""Which address of a peer is tried next: see `route.pxd`."""
+"""Chooses the next address at which to dial a peer, and requests name lookups."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memset, strcmp

@@ -8,7 +8,7 @@ cdef struct SocketAddress:
     sockaddr_storage storage
     socklen_t bytes             # 0: none
 
-# A numeric address; no name is ever looked up. False when it is none.
+# Parses a numeric address, never a name. False if it is invalid.
 cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil
 # False when it is neither IPv4 nor IPv6.
 cdef bint tcp_set_port(sockaddr_storage* address, uint16_t port) noexcept nogil

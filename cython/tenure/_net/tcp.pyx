@@ -1,4 +1,4 @@
-"""Addresses and options of TCP sockets: see `tcp.pxd`."""
+"""Parses numeric addresses, and sets the options of TCP sockets between hosts."""
 
 from libc.stdint cimport uint16_t
 from libc.string cimport memcpy, memset

@@ -1,13 +1,13 @@
-"""TLS under a socket: what a connection that is read and written by a loop needs, whatever protocol it carries.
+"""Non-blocking TLS for the sockets of an event loop, whatever protocol they carry.
 
-A `TlsContext` says how one proves who one is: members by a secret that all of them know (TLS 1.3 with an external key, so that
-either side proves it and nobody who listens learns anything), or by certificates of an authority of their own; servers to
-clients by a certificate. It never changes once made, is counted, and may be shared between threads.
+A `TlsContext` defines the authentication. Members use a shared secret (a TLS 1.3 external key, which authenticates both
+sides and reveals nothing to an eavesdropper), or certificates of their own authority. Servers show clients a certificate.
+A context is immutable and reference-counted, and threads may share it.
 
-A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and `stream_send`
-are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or EPROTO in `errno`.
-The first calls shake hands; nobody has to know. Nothing but the struct is allocated for a connection that says nothing, and no
-more than one handshake needs before the other side has proved itself.
+A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and
+`stream_send` are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or
+EPROTO in `errno`. The first calls do the handshake transparently. Nothing but the struct is allocated for a connection
+that says nothing, and no more than one handshake needs before the other side has proved itself.
 """
 
 from libc.stdint cimport int32_t, uint32_t
@@ -42,8 +42,8 @@ cdef enum TlsState:
     TLS_ENDED = 3                   # the other side has said goodbye
     # what failed for good, and why
     TLS_IN_THE_CLEAR = 4            # the other side does not speak TLS
-    TLS_REFUSED = 5                 # it did not prove what this side wants
-    TLS_WAS_REFUSED = 6             # it does not accept what this side showed
+    TLS_REFUSED = 5                 # the peer failed to authenticate
+    TLS_WAS_REFUSED = 6             # the peer rejected this side's credentials
     TLS_BROKEN = 7                  # the connection broke, or its bytes are not what was sent
 
 cdef struct Tls:
@@ -58,7 +58,7 @@ cdef struct Tls:
 
 
 cdef void tls_context_release(TlsContext* context) noexcept nogil
-# Null without memory. `choice`: which of the secrets a dialler shows, counted around.
+# Null without memory. `choice`, modulo the number of secrets, selects the one that a dialler presents.
 cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
 # One step of the handshake, at most. Afterwards `state` tells.
 cdef void tls_shake(Tls* tls) noexcept nogil
@@ -71,7 +71,7 @@ cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil
 cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil
 # A step waits until the socket takes more.
 cdef bint tls_wants_writable(const Tls* tls) noexcept nogil
-# Whether `context` would still accept what this connection rests on.
+# Whether `context` would still accept this connection's credentials.
 cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept nogil
 # Tells the other side that nothing more will come. Best effort.
 cdef void tls_goodbye(Tls* tls) noexcept nogil

@@ -1,9 +1,8 @@
-"""TLS under a socket: see `tls.pxd` for what it is and who may call it.
+"""Implements TLS contexts and connections on top of OpenSSL. `tls.pxd` has the interface and its threading rules.
 
-Members that share a secret use it as an external key of TLS 1.3, with an ephemeral exchange of keys, so that who learns the
-secret later reads nothing of before. A stranger's attempt costs this side two digests, no signature. Each secret has a name
-that is derived from it; a dialler shows one, the other side knows which it is, and who dials tries the next one after a
-refusal, so that files with an old and a new secret overlap.
+Members use their shared secret as a TLS 1.3 external key, with an ephemeral key exchange for forward secrecy. An attempt
+by an unknown host costs two digests and no signature. Each secret has an identity derived from it. The dialler presents
+one, and tries the next after a refusal, so files with an old and a new secret can overlap.
 
 No session is ever resumed: no tickets, no cache, no early data. Renegotiation is off.
 """
@@ -36,7 +35,7 @@ cdef enum:
     MOST_BYTES = 1 << 30            # at once: the library counts in int
 
 cdef const unsigned char* CIPHER = b"\x13\x01"            # TLS_AES_128_GCM_SHA256, for members with a secret
-# An external key counts as a session, and who wants proof takes up no session that belongs to no context by name.
+# An external key counts as a session, and a side that verifies its peer resumes sessions only within a named context.
 cdef const unsigned char* SESSIONS = b"tenure"
 
 MAX_SECRETS = TLS_MAX_SECRETS
@@ -64,7 +63,7 @@ cdef void* session_of(void* ssl, const TlsSecret* secret) noexcept nogil:
 
 cdef int show_secret(
         void* ssl, const void* digest, const unsigned char** identity, size_t* size, void** session) noexcept nogil:
-    """The dialler's."""
+    """OpenSSL callback: present the dialler's secret."""
     cdef Tls* tls = <Tls*>openssl().SSL_get_ex_data(ssl, 0)
     cdef TlsSecret* secret = &tls.context.secrets[tls.choice]
     session[0] = session_of(ssl, secret)
@@ -74,7 +73,7 @@ cdef int show_secret(
 
 
 cdef int find_secret(void* ssl, const unsigned char* identity, size_t size, void** session) noexcept nogil:
-    """The other side's. Without one the handshake goes on towards a certificate, finds none, and says so to the dialler."""
+    """OpenSSL callback: find the listener's secret. Without one, the handshake fails for lack of a certificate."""
     cdef Tls* tls = <Tls*>openssl().SSL_get_ex_data(ssl, 0)
     cdef uint32_t i
     session[0] = NULL
@@ -87,7 +86,7 @@ cdef int find_secret(void* ssl, const unsigned char* identity, size_t size, void
 
 
 cdef int no_password(char* into, int size, int writing, void* context) noexcept nogil:
-    """Nobody is asked at a terminal."""
+    """Never prompt for a password at the terminal."""
     return -1
 
 
@@ -102,7 +101,7 @@ cdef void tls_context_release(TlsContext* context) noexcept nogil:
 
 @cython.final
 cdef class SecureContext:
-    """How one side of a connection proves who it is, and what it wants of the other. Immutable; any thread."""
+    """One side's credentials, and what it requires of the other side. Immutable; any thread."""
 
     def __dealloc__(self):
         tls_context_release(self.c)
@@ -115,7 +114,7 @@ cdef class SecureContext:
 
 
 cdef SecureContext new_context(long version, long modes):
-    """Nobody is trusted yet."""
+    """Create a context that trusts no peer yet."""
     cdef SecureContext made = SecureContext()
     openssl_load()
     openssl().ERR_clear_error()
@@ -228,7 +227,7 @@ cdef bint begin(Tls* tls) noexcept nogil:
 
 
 cdef bint hears_tls(Tls* tls) noexcept nogil:
-    """Whether a step makes sense now. The first byte shows who does not speak TLS at all, and may be told so in the clear."""
+    """Whether a handshake step can run. The first byte reveals a plaintext peer, which may be told so in plaintext."""
     cdef unsigned char first = 0
     cdef ssize_t count
     if tls.heard:
@@ -238,7 +237,7 @@ cdef bint hears_tls(Tls* tls) noexcept nogil:
         if posix.errno != EAGAIN and posix.errno != EINTR:
             tls.state = TLS_BROKEN
             return False
-        return tls.dialled                                # who dials speaks first
+        return tls.dialled                                # the dialler speaks first
     if count == 0:
         tls.state = TLS_BROKEN
         return False
@@ -250,7 +249,7 @@ cdef bint hears_tls(Tls* tls) noexcept nogil:
 
 
 cdef ssize_t judge(Tls* tls, int result) noexcept nogil:
-    """What a call that did not succeed means: as recv() and send() say it."""
+    """Translate a failed OpenSSL call into the conventions of recv() and send()."""
     cdef int error = openssl().SSL_get_error(tls.ssl, result)
     cdef unsigned long reason
     if error == SSL_ERROR_WANT_READ or error == SSL_ERROR_WANT_WRITE:

@@ -1,15 +1,15 @@
 """Peers over TCP, driven by the host's loop. Only the loop thread calls anything here.
 
-A host dials each of its peers and sends on the connection that it dialled; from a connection that it accepted it only reads. So
-two connections stand between two hosts, and neither side has to agree with the other on which one to keep. A connection carries
-frames (`frame.pxd`): a handshake (`handshake.pxd`), then messages (`message_codec.pxd`).
+A host dials each of its peers and sends on the connection that it dialled; from a connection that it accepted it only
+reads. So each pair of hosts has two connections, and neither side has to agree with the other on which one to keep. A
+connection carries frames (`frame.pxd`): a handshake (`handshake.pxd`), then messages (`message_codec.pxd`).
 
 The transport owns its sockets, buffers and peers; the epoll descriptor is the caller's. It promises nothing about delivery: a
 message whose peer is not connected, or that does not fit its peer's queue, is dropped, counted and reported once per spell of
 trouble. It never blocks, starts no thread, and allocates nothing that a stranger's bytes ask for.
 
-A host that is no peer yet, but knows the cluster's identity and this host's, may say one thing before it is refused: who
-belongs to the cluster (`introduced`). So a member finds its way back although everybody it knew was replaced meanwhile.
+A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
+(`introduced`). So a member can rejoin even if all members that it knew were replaced.
 
 Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`), never from inside
 `transport_send`. A callback may call everything here, `transport_close` included.
@@ -29,13 +29,13 @@ from tenure._raft.types cimport Message
 cdef Transport* transport_open(const TransportConfig* config, const TransportCallbacks* callbacks, int* error) noexcept nogil
 # Where it may be found, by numeric addresses or names. 0, EEXIST, EINVAL or ENOMEM. It is dialled at the next tick.
 cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil
-# The peer may have moved. A connection that stands goes on: only who cannot be reached is looked for. 0, ENOENT or EINVAL.
+# Updates a peer's addresses. An open connection is kept; they apply to the next dial. 0, ENOENT or EINVAL.
 cdef int transport_set_peer_places(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil
 # Where the peer is dialled and why that fails, until the transport is called again. Null: no such peer.
 cdef const Route* transport_route(Transport* t, uint64_t id) noexcept nogil
 # Closes both connections and forgets the peer, its incarnation included. 0 or ENOENT.
 cdef int transport_remove_peer(Transport* t, uint64_t id) noexcept nogil
-# This host speaks as another start of itself, or as another member: every connection is closed, every peer greeted anew.
+# Changes this host's member id or start counter. Closes every connection and greets every peer again.
 cdef void transport_set_identity(Transport* t, uint64_t host_id, uint64_t start_counter) noexcept nogil
 cdef uint16_t transport_port(Transport* t) noexcept nogil
 # Encodes into the peer's output buffer; bytes leave at transport_flush. False when dropped (unknown, not connected, full).
@@ -55,13 +55,13 @@ cdef int64_t transport_due_ns(const Transport* t) noexcept nogil
 # False: no such peer.
 cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
 cdef void transport_totals(Transport* t, TransportStatistics* into) noexcept nogil
-# Other secrets or certificates, from the next connection on; what rests on a secret that is no longer among them ends. For a
-# transport that was opened with some.
+# Replaces the credentials for new connections, and closes those whose secret was removed. Only for a transport that was
+# opened with TLS.
 cdef void transport_set_tls(Transport* t, TlsContext* context) noexcept nogil
 # How long either side of a handshake may take (2 s unless set).
 cdef void transport_set_handshake_timeout(Transport* t, int64_t timeout_ns) noexcept nogil
-# Closes every connection: nobody here reads any more, and peers should not take their messages for received.
+# Closes every connection, so that peers notice that this host has stopped reading.
 cdef void transport_hang_up(Transport* t) noexcept nogil
-# Closes everything; null is fine. Inside a callback the memory lives until the outermost call returns. Nothing may be called
-# on the transport afterwards, and it calls nobody any more.
+# Closes everything; null is fine. Inside a callback the memory lives until the outermost call returns. Nothing may be
+# called on the transport afterwards, and it makes no more callbacks.
 cdef void transport_close(Transport* t) noexcept nogil

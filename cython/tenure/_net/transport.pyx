@@ -1,6 +1,6 @@
-"""Peers over TCP: see `transport.pxd` for what it is, who may call it and what it owns.
+"""The peer transport: sends and receives frames over TCP. `transport.pxd` has its interface and ownership rules.
 
-Here frames come and go; `connections.pyx` has the sockets, `peer_authentication.pyx` finds out who is at their other end.
+`connections.pyx` manages the sockets, and `peer_authentication.pyx` authenticates their other ends.
 
 A message's clock reading is taken once after every recv() and belongs to the messages which that recv() completed: not
 earlier (a promise must start after the last byte was read: lease rule 2, H08), and not once per pass of the loop, which
@@ -57,12 +57,12 @@ from tenure._raft.types cimport Message, message_release
 
 cdef enum:
     HANDSHAKE_FRAME_BYTES = 256             # all that a connection may send at once before it shook hands
-    INTRODUCTION_BYTES = 96 * 1024          # the one frame that a host which nobody knows yet may send
+    INTRODUCTION_BYTES = 96 * 1024          # limit of the one frame that an unknown host may send
     READ_BYTES_PER_EVENT = 256 * 1024       # fairness: the rest waits for the next pass
     READ_CHUNK_BYTES = 64 * 1024
     KEPT_BYTES = 1024 * 1024                # an empty buffer that is larger is given back
     HANDSHAKE_TIMEOUT_NS = 2000 * 1000 * 1000
-    TLS_FIRST_BYTE = 0x16                   # of who speaks TLS
+    TLS_FIRST_BYTE = 0x16                   # the first byte of a TLS handshake
 
 CLOSE_REASON_NAMES = {
     CLOSE_BAD_MAGIC: "bad_magic",
@@ -199,7 +199,7 @@ cdef void read_input(Transport* t, Connection* c) noexcept nogil:
         buffer_commit(&c.input, count)
         budget -= min(budget, <size_t>count)
         if budget == 0:
-            tls_read_ahead(c.tls, False)    # or who sends without a pause would be read without an end
+            tls_read_ahead(c.tls, False)    # or a peer that never pauses would be read for ever
         parse_input(t, c, clock_now_ns())   # after this recv, for what this recv completed
         if c.fd < 0 or stream_drained(c.tls, count, room):
             return

@@ -1,4 +1,4 @@
-"""What the transport is made of. `transport.pxd` says what it does; every module of it works on these structs."""
+"""The structs that all modules of the peer transport share."""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -23,8 +23,8 @@ cdef enum CloseReason:
     CLOSE_BAD_CHECKSUM = 7
     CLOSE_END = 8               # the other side closed
     CLOSE_ERROR = 9             # a socket call failed
-    CLOSE_UNEXPECTED = 10       # a frame that has no place at this point
-    CLOSE_BAD_MESSAGE = 11      # a payload that decodes to nothing
+    CLOSE_UNEXPECTED = 10       # a frame that is not allowed in this state
+    CLOSE_BAD_MESSAGE = 11      # a payload that cannot be decoded
     CLOSE_WRONG_SENDER = 12     # a message in another member's name, or for another host
     CLOSE_TIMEOUT = 13          # the handshake took too long
     CLOSE_REFUSED = 14          # the handshake was refused, by either side
@@ -32,7 +32,7 @@ cdef enum CloseReason:
     CLOSE_CROWDED = 16          # too many connections that have not shaken hands
     CLOSE_MEMORY = 17
     CLOSE_LOCAL = 18            # this host wanted it: new address, peer removed, transport closed
-    CLOSE_INTRODUCED = 19       # a stranger has said who belongs to the cluster
+    CLOSE_INTRODUCED = 19       # an unknown host has sent its roster
     CLOSE_REASONS = 20
 
 cdef struct TransportCallbacks:
@@ -46,14 +46,14 @@ cdef struct TransportCallbacks:
     # any is cut off.
     void (*deliver_data)(void* context, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
 
-    # A peer that was dialled has answered: what is sent to it now is the first that it gets. Null: nobody wants to know.
+    # A dialled peer has answered; the next frame sent is the first that it receives. May be null.
     void (*connected)(void* context, uint64_t peer) noexcept nogil
     # The first data of a host of this cluster that is no peer here; its connection ends behind it. Null: strangers are refused.
     void (*introduced)(void* context, uint64_t host, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-    # A handshake with `host` was refused, `here` or there; it was meant for `to`. 0: the host did not come
-    # to say who it is. May be null.
+    # A handshake with `host` was refused, `here` or there; it was meant for `to`. 0: the host did not identify itself.
+    # May be null.
     void (*refused)(void* context, uint64_t host, uint64_t to, const Refused* refused, bint here) noexcept nogil
-    # Fills in the word and the group's nonce of what `host` hears with its refusal. Null: nothing is known.
+    # Fills in the last acknowledged entry and the group's nonce for a refusal of `host`. Null: nothing is known.
     void (*explain)(void* context, uint64_t host, Refused* refused) noexcept nogil
 
 cdef struct TransportConfig:
@@ -84,11 +84,11 @@ cdef struct TransportStatistics:
 # ---- private: for the modules of the transport
 
 cdef enum ConnectionState:
-    CONNECTING = 0              # ours: TCP is not there yet
+    CONNECTING = 0              # dialled; TCP is not established yet
     SHAKING = 1
     OPEN = 2
     INTRODUCING = 3             # a stranger's, accepted: one frame of data, and no more
-    SECURING = 4                # TLS is not there yet; SHAKING comes next
+    SECURING = 4                # in the TLS handshake; SHAKING comes next
 
 cdef struct Peer:
     uint64_t id

@@ -1,17 +1,18 @@
-"""How a group begins, and how a member comes back (lease rules 9 to 11): what is judged before Raft's own rules.
+"""How a group is founded and how a member returns (lease rules 9 to 11). These checks precede Raft's own rules.
 
-Founding. While its log is empty only the lowest founder asks for votes, and needs every founder's, for the same list. The term
-of its request means nothing to a group with data: a member that has an entry refuses and stays as it is. The nonce that the
-request carries is echoed, so that no vote for a former life of the candidate is counted.
+Founding. While the log is empty, only the founder with the lowest id asks for votes. It needs the vote of every founder,
+for the same list. A member that has entries refuses and ignores the request's term. Voters echo the request's nonce, so
+that a vote for an earlier incarnation of the candidate is not counted.
 
-Another group. From its first entry on everybody sends the nonce of his group along. What comes with another one was written by
-members that were begun anew under the same name; none of it may touch this log.
+Another group. Once a member has an entry, all its messages carry its group's nonce. A different nonce means a separately
+founded group of the same name, whose messages must not touch this log.
 
-A lost disk. Founders have voted and everybody else learned before it voted, so a voter that is blank forgot what it promised,
-voted and stored. It says so, notes it, and takes no part under this id, neither in this group nor in founding another.
+A lost disk. Founders have voted, and all other voters were learners first. So a blank voter has forgotten its promises,
+votes and entries. It reports and records that. Under this id it takes no further part, in this group or in founding
+another.
 
-A forgotten acknowledgement. A member that remembers that this one acknowledged more than it has says so with every vote and
-heartbeat.
+A lost acknowledgement. Votes and heartbeats tell their receiver what the sender remembers it acknowledging, so a member
+learns when it has less than that.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -53,7 +54,7 @@ from tenure._raft.types cimport (
 # ---- founding
 
 cdef Refusal objection(const Raft* r, const Message* m) noexcept nogil:
-    """What stands in the way of founding a group with this candidate's list, whatever the term."""
+    """Why this member will not found a group with the candidate's list, regardless of the term."""
     if log_last_index(&r.log) != 0:
         return REFUSED_HAS_ENTRIES
     if r.founders == FOUNDERS_LOST_DISK:
@@ -69,7 +70,7 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
     cdef Progress* p = progress_of(r, m.from_)
     cdef bint granted = False
     cdef Message* reply
-    if p != NULL:   # who would found a group that exists lost its disk
+    if p != NULL:   # a member that tries to found an existing group has lost its disk
         p.refusal = REFUSED_LOST_DISK if why == REFUSED_HAS_ENTRIES else why
     if why == REFUSED_NOT:
         if vote_is_forbidden(r, m):
@@ -96,7 +97,7 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
 # ---- lost disks and other groups
 
 cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
-    """A message of a group that has entries, to somebody whose vote counts there, or did when the disk was lost."""
+    """Whether an established group sent this message to a voter, or to a member that was one when it lost its disk."""
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
         return m.index != 0
     if m.type == MSG_APP or m.type == MSG_HEARTBEAT or m.type == MSG_SNAP:
@@ -105,14 +106,14 @@ cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void note_lost_disk(Raft* r) noexcept nogil:
-    """Its group had entries: members that lost their disks one after the other must not found it again."""
+    """Record that the group had entries, so that members that lose their disks in turn cannot found it again."""
     r.founders = FOUNDERS_LOST_DISK
     if r.role != FOLLOWER:
         become_follower(r, r.term, NO_MEMBER)
 
 
 cdef void confess(Raft* r, const Message* m) noexcept nogil:
-    """Answer at the term of the question, whatever the own one is."""
+    """Report the lost disk, at the request's term regardless of this member's own."""
     cdef MessageType type = MSG_APP_RESP
     cdef Message* reply
     if m.type == MSG_TIMEOUT_NOW:
@@ -151,9 +152,9 @@ cdef int admission_judge(Raft* r, const Message* m, bint* done) noexcept nogil:
         if p != NULL and p.id != r.config.id:
             p.refusal = m.refusal
         if is_vote_reply and not m.reject and is_founding(r) and m.nonce != r.config.nonce:
-            return OK   # for a former life of this member
+            return OK   # meant for an earlier incarnation of this member
         if m.refusal == REFUSED_LOST_DISK and r.role == LEADER:
-            return OK   # whatever it said, it counts for nothing
+            return OK   # the reply does not count
         if m.refusal == REFUSED_HAS_ENTRIES and raft_is_blank(r) and guard_on(r.config.guards_off, GUARD_LOST_DISK):
             note_lost_disk(r)
     elif raft_is_blank(r) and expects_a_voter(r, m) and guard_on(r.config.guards_off, GUARD_LOST_DISK):

@@ -6,7 +6,7 @@ from tenure._raft.types cimport MAX_CHANGES, ConfChange, Configuration, MemberCh
 
 cdef struct Changed:
     Configuration configuration
-    # Members that were dropped on the way, each once: if they are in `configuration` again, they begin anew.
+    # Members that the change removed, each once. If it also added them again, their progress starts over.
     uint64_t dropped[MAX_CHANGES]
     int32_t dropped_count
 
@@ -20,5 +20,5 @@ cdef int change_simple(
 cdef int change_enter_joint(
     const Configuration* c, bint auto_leave, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil
 cdef int change_leave_joint(const Configuration* c, Changed* into) noexcept nogil
-# Whichever of the three the change asks for.
+# Calls whichever of the three functions above the change needs.
 cdef int change_apply(const Configuration* c, const ConfChange* change, Changed* into) noexcept nogil

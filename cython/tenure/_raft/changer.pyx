@@ -5,9 +5,9 @@ Anything else goes through a joint configuration, in which a decision needs both
 
     (A)  --enter joint-->  (B, A)  --leave joint-->  (B)
 
-Who is demoted while the outgoing half still counts it as a voter waits in `learners_next` until that half is left. A change
-is a list that is worked through in order and takes effect as a whole or not at all. Pure functions on plain structs, any
-thread; members are few, so sets are small sorted arrays.
+A member that is demoted while the outgoing half still counts it as a voter waits in `learners_next` until that half is
+left. A change is a list that is worked through in order and takes effect as a whole or not at all. Pure functions on
+plain structs, any thread; members are few, so sets are small sorted arrays.
 
     learners & (voters | outgoing) = 0      learners_next <= outgoing - voters      not joint => no learners_next, no auto_leave
 """

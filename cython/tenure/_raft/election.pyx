@@ -51,7 +51,7 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    CONSENT_ROUNDS = 3      # a founder that agreed to found counts as ready while the next rounds' answers are on their way
+    CONSENT_ROUNDS = 3      # a founder's consent stays fresh for this many rounds of asking
 
 
 cdef uint64_t next_random(Raft* r) noexcept nogil:
@@ -122,7 +122,7 @@ cdef void become_candidate(Raft* r) noexcept nogil:
 
 
 cdef bint found_group(Raft* r) noexcept nogil:
-    """The first entry of a group says who founded it. A group that has entries but no nonce was recovered: it gets one."""
+    """Append the founding entry, which lists the founders. A recovered group has entries but no nonce, and gets one."""
     cdef Blob* founding
     if r.group_nonce == 0:
         r.group_nonce = r.config.nonce
@@ -220,7 +220,7 @@ cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
 
 
 cdef void step_down(Raft* r) noexcept nogil:
-    """Clear the word for the term, release the promises to the best voter that is heard, follow."""
+    """Withdraw the lease for this term, release the promises to the best active voter, and become a follower."""
     cdef Progress* best = NULL
     cdef Progress* p
     cdef Message* m
@@ -252,10 +252,10 @@ cdef void re_elect_self(Raft* r) noexcept nogil:
 
 
 cdef void refuse(const Raft* r, Message* reply) noexcept nogil:
-    """Say no, and what is committed: the candidate may act on a configuration that it does not know to be gone.
+    """Refuse a vote and report what is committed, because the candidate may be using an outdated configuration.
 
-    Without this a member that was removed, but has the longer log, could refuse for ever those who need its vote only because
-    nobody told them. What is applied here has been applied by every leader that holds a lease (lease rule 6).
+    Otherwise a removed member with the longer log could block, for ever, candidates that need its vote only because they
+    do not know of the removal. Every leader with a lease has applied what is applied here (lease rule 6).
     """
     cdef uint64_t index = min(r.log.committed, r.log.applied)
     reply.reject = True
@@ -264,12 +264,12 @@ cdef void refuse(const Raft* r, Message* reply) noexcept nogil:
 
 
 cdef void learn_commit(Raft* r, const Message* m) noexcept nogil:
-    """An entry that somebody knows to be committed is committed here too, if it is the same entry."""
+    """Commit an entry that another member reports as committed, if this log has the same entry."""
     if not m.reject or m.commit <= r.log.committed or not log_matches(&r.log, m.commit, m.log_term):
         return
     r.log.committed = m.commit
     if r.role != FOLLOWER and has_unapplied_change(r):
-        become_follower(r, r.term, NO_MEMBER)   # this election is about a configuration of the past
+        become_follower(r, r.term, NO_MEMBER)   # this election uses an outdated configuration
 
 
 cdef void on_timeout_now(Raft* r, uint64_t release_term) noexcept nogil:
@@ -306,7 +306,7 @@ cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil:
     cdef Message* reply = outbox(r, MSG_PRE_VOTE_RESP if pre else MSG_VOTE_RESP, m.from_)
     if reply == NULL:
         return
-    # Behind its word a member has no vote: what was remembered of it need not be the last thing that it acknowledged.
+    # A member that lost acknowledged entries may not vote: it may have acknowledged more than its peers remember.
     may_vote = may_vote and not raft_is_behind(r)
     if may_vote and log_up_to_date(&r.log, m.index, m.log_term):
         reply.term = m.term  # a granted pre-vote answers at the term that was asked about
@@ -376,7 +376,7 @@ cdef void on_vote_reply(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef bint quorum_is_active(Raft* r) noexcept nogil:
-    """Whether a quorum replied since the last look; starts the next interval."""
+    """Whether a quorum has replied since the last check. Starts the next interval."""
     cdef VoteResult result
     cdef size_t i
     r.votes.clear()

@@ -1,4 +1,4 @@
-"""The group's time: what everything that lasts is measured by, whatever happens to wall clocks. See `group_time.pyx`."""
+"""The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -7,10 +7,10 @@ from tenure._raft.types cimport Message
 
 # ---- what a host may call
 
-# A reading of this machine's wall clock, in nanoseconds since 1970; 0: it cannot be read. Now and then: in between it is
-# carried on by the clock of `now_ns`.
+# Supplies this machine's wall clock, in nanoseconds since 1970 (0: unreadable). Between calls it is extrapolated with the
+# clock of `now_ns`.
 cdef void raft_tell_wall(Raft* r, int64_t wall_ns, int64_t now_ns) noexcept nogil
-# What an earlier process knew: the group's time minus this machine's clock, which has not been started anew since.
+# Restores the group's time minus this machine's clock, as saved by an earlier process since the same boot.
 cdef void raft_restore_time(Raft* r, int64_t ahead_ns) noexcept nogil
 cdef bint raft_knows_time(const Raft* r) noexcept nogil
 # The group's time at a reading of this member's clock; 0: it is not known yet, or the clock could not be read.
@@ -18,7 +18,7 @@ cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil
 # A new leader has applied what it inherited. `offset_ns`: the date minus the time; `least_ns`: the time that the log has
 # reached.
 cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t now_ns) noexcept nogil
-# The median of the voters' wall clocks, of two the earlier; 0: less than a majority of them was heard lately.
+# The median of the voters' wall clocks (the earlier of two middle values); 0 without recent values from a majority.
 cdef int64_t raft_median_wall_ns(const Raft* r, int64_t now_ns) noexcept nogil
 
 # ---- for the core

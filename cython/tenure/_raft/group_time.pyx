@@ -2,10 +2,10 @@
 
     time = this member's clock + ahead         date = time + offset, and the offset is part of the replicated state
 
-Each message of a leader carries the time, and the receiver carries it on by its own clock. So a new leader goes on from what
-it heard. One that has heard nothing since its machine was started learns it from those who voted for it. Where nobody knows
-it, all machines were off: then the median of the voters' wall clocks minus the offset makes that outage count too. Nobody
-begins before the time that the log has reached.
+Every message from the leader carries the time, and the receiver extrapolates it with its own clock. So a new leader
+continues from what it last heard. If it has heard nothing since its machine booted, it learns the time from its voters.
+If no member knows it, all machines were off. The time is then the median of the voters' wall clocks minus the offset, so
+the outage counts. A leader never starts before the time in the log.
 
 A message may have waited in a socket while its receiver stood still, and then its time is old. Within one term the leader's
 time and the receiver's clock differ only by their rates. So a message of the same term sets the time back by no more than two
@@ -86,7 +86,7 @@ cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef bint time_of_others(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
-    """What the voters know of it. The greatest is the nearest: messages only make it look earlier."""
+    """The group's time according to the voters. The greatest value is best, because delays only make it smaller."""
     cdef const Progress* p
     cdef bint known = False
     cdef size_t i

@@ -34,7 +34,7 @@ cdef enum Guard:
     GUARD_REFUSED = 44              # S04: what the log did not take is forgotten
     GUARD_FENCED = 45               # S05: an answer that changed nothing needs proof that this member still led
     GUARD_SEEN = 46                 # S06: no answer leaves before what it has seen is committed
-    GUARD_DEPOSED = 47              # S07: who leads no more forgets what he evaluated
+    GUARD_DEPOSED = 47              # S07: a deposed leader forgets what it evaluated
     GUARD_ONCE = 51                 # S11: a repeated request is carried out once (client's side)
     GUARD_WALL_CLOCK = 54           # S14: no wall clock touches the group's time
     GUARD_WORD = 35                 # H35: a member whose log ends before what it acknowledged does not vote as if it had not

@@ -1,8 +1,8 @@
 """The leader's lease, derived from the promises of a majority.
 
 Each reply of this term says which of the leader's own clock readings (`stamp`) it answers and for how long, from a later
-instant, its sender promised to vote for nobody else (`promised`). With r the bound on any clock's rate error and g the
-granularity of a stamp, that promise holds, on the leader's clock, at least until
+instant, its sender promised to vote for no other member (`promised`). With r the bound on any clock's rate error and g
+the granularity of a stamp, that promise holds, on the leader's clock, at least until
 
     until_p = stamp + promised (1 - r) / (1 + r) - g
 
@@ -10,8 +10,8 @@ The lease ends at the greatest instant that a majority of the configuration reac
 counting itself as now + D where it is a voter. The word is extended to it only while this member leads, has applied an entry
 of its own term, and has not withdrawn in this term. Withdrawing comes before the role change, vote or reply it announces.
 
-A host may let other words depend on this leadership: each withdrawal withdraws them too, in the same step. They say what
-their owners proved; a switch of configuration, which merely ends what was reckoned for other voters, leaves them alone.
+A host may make other lease words depend on this leadership. Each withdrawal clears them in the same step. Their owners
+extend them from their own proofs, so a configuration switch leaves them alone.
 
 The only state outside `Raft` are the lease words, which reader threads load at any time.
 """
@@ -79,7 +79,7 @@ cdef void lease_withdraw(Raft* r) noexcept nogil:
 
 
 cdef void next_generation(Raft* r) noexcept nogil:
-    """End what stands. The term goes on under the next generation only if nobody else has invalidated the word meanwhile."""
+    """End the current lease. The term continues with the next generation, unless another thread invalidated the word."""
     cdef uint32_t before = <uint32_t>r.lease_generation, after
     if before == 0 or lease_generation(r.lease) != before:
         return
@@ -141,7 +141,7 @@ cdef void judge_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
     cdef bint refused
     if m.peer_clock_ns <= 0 or r.now_ns <= 0:
         return
-    # A clock that went back was started anew with its machine: its rate is judged from here on.
+    # A clock that went backwards was rebooted, so start measuring its rate again.
     if p.rate_stamp_ns != 0 and m.peer_clock_ns >= p.rate_peer_ns:
         at_least = m.stamp_ns - p.rate_received_ns
         if at_least < RATE_WINDOW_NS:
@@ -253,7 +253,7 @@ cdef bint contains_self(const Raft* r, const Configuration* c) noexcept nogil:
 
 
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil:
-    """An end that was reckoned for one set of voters says nothing about another: next generation, no lease (H16).
+    """A lease computed for one set of voters is not valid for another: start a new generation without one (H16).
 
     A leader that will be no voter has had its last lease of this term (H15).
     """

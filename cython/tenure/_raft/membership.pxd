@@ -9,7 +9,7 @@ from tenure._raft.types cimport ConfChange, Entry
 cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int32_t* refused) noexcept nogil
 cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil
 # A blank member (membership_status.pxd) takes a new id, forgets its configuration and waits for the log. ERR_BAD_TARGET:
-# it is not blank, and stays who it is.
+# it is not blank, and keeps its id.
 cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil
 cdef void membership_on_start(Raft* r) noexcept nogil
 cdef void membership_on_reply(Raft* r) noexcept nogil

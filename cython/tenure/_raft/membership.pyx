@@ -1,4 +1,4 @@
-"""Changes of membership (Ongaro's dissertation, section 4; etcd/raft): the life of a change in the log.
+"""Membership changes (Ongaro's dissertation, section 4; etcd/raft), from their proposal to their application.
 
 A change is appended by a leader that has applied every change before it, is committed by the configuration before it, and
 takes effect on each member when that member applies it. So the configurations that any two members act on are at most one
@@ -12,8 +12,9 @@ change apart, and a majority of one meets a majority of the other. Three rules k
 A commit index does not survive a crash, but the log does, and the first rule can be read backwards: of several changes in it,
 every one but the last was applied by the leader that proposed its successor, hence is committed.
 
-A switch comes in this order: the lease word, the configuration, everybody's progress, then what the other quorum decides:
-commits, reads, the lease anew. A leader that is no voter any more has no lease for the rest of its term (H15).
+A switch updates, in this order: the lease word, the configuration, all members' progress, and then what depends on the
+new quorum (commits, reads, the new lease). A leader that is no longer a voter has no lease for the rest of its term
+(H15).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -87,7 +88,7 @@ cdef int append_change(Raft* r, Blob* payload, bint is_v1) noexcept nogil:
 
 
 cdef bint voters_have_learned(Raft* r, const Configuration* to) noexcept nogil:
-    """A voter without entries is one that lost its disk (lease rule 10), so nobody begins as one."""
+    """A voter without entries is taken to have lost its disk (lease rule 10), so new voters must have entries."""
     cdef const Progress* p
     cdef int32_t i
     if not r.config.found_by_all or not guard_on(r.config.guards_off, GUARD_LOST_DISK):
@@ -128,12 +129,12 @@ cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int3
 # ------------------------------------------------------------------------------------------------------------ switching
 
 cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
-    """Remember who leaves until it was told so."""
+    """Remember removed members until they have been told."""
     cdef Departed gone
     cdef Progress* p
     cdef size_t i
     if not tells_applied_only(r):
-        return  # everybody was told of the commit before it was applied here
+        return  # all members learned of the commit before it was applied here
     for i in range(r.progress.size):
         p = &r.progress.data[i]
         if p.id == r.config.id or is_tracked(&to.configuration, p.id):
@@ -148,7 +149,7 @@ cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
 
 
 cdef void tell_departed(Raft* r) noexcept nogil:
-    """One heartbeat more, with the commit index of the change: with luck they learn that they were dropped."""
+    """Send removed members one last heartbeat with the change's commit index. Best effort."""
     cdef size_t i
     for i in range(r.departed.size):
         if not r.departed.data[i].told and progress_of(r, r.departed.data[i].id) == NULL:
@@ -159,7 +160,7 @@ cdef void tell_departed(Raft* r) noexcept nogil:
 
 
 cdef void remember_departed(Raft* r) noexcept nogil:
-    """Proof build, H18 switched off: a member that comes back is believed what it said before it left."""
+    """Proof build, H18 off: keep counting a returning member's replies from before it left."""
     cdef Progress* p
     cdef size_t i
     for i in range(r.departed.size):
@@ -249,10 +250,10 @@ cdef void leave_joint(Raft* r) noexcept nogil:
 
 
 cdef void hand_over(Raft* r) noexcept nogil:
-    """Leave, but not before a quorum of those who stay has heard that the change is committed.
+    """Step down once a quorum of the remaining members knows that the change is committed.
 
-    Until then they may need this member's vote, which nobody should rely on, least of all when the longer log is here. The
-    word was cleared when the change was applied.
+    Until then they may need this member's vote, which it may refuse if its log is longer. The lease word was cleared when
+    the change was applied.
     """
     if r.log.applied < r.leaving_index or quorum_stored(r) < r.leaving_index:
         return
@@ -277,7 +278,7 @@ cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil:
     r.now_ns = now_ns
     become_follower(r, r.term, NO_MEMBER)
     r.config.id = id
-    r.vote = NO_MEMBER                      # who it was has voted and acknowledged, and never does again
+    r.vote = NO_MEMBER                      # that vote belonged to the old id, which never votes again
     r.word_term = r.word_index = 0
     memset(&nobody, 0, sizeof(nobody))
     if not adopt(r, &nobody, 0):
@@ -301,7 +302,7 @@ cdef void membership_on_start(Raft* r) noexcept nogil:
 
 
 cdef void membership_on_applied(Raft* r) noexcept nogil:
-    """More is applied here: a leader may tell of it, and may go on with what waited for it."""
+    """The applied index has advanced: a leader may announce it and resume what waited for it."""
     if r.role == LEADER:
         leave_joint(r)
         if r.departed.size:

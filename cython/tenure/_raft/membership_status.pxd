@@ -1,4 +1,4 @@
-"""How a member stands to its group: founder, blank, or behind its own word. What a host may ask of it."""
+"""A member's membership status: whether it is founding, is blank, or has lost acknowledged entries."""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -10,11 +10,11 @@ from tenure._raft.types cimport Configuration, Entry, Refusal
 
 # This member is listed as a founder, and nothing is founded yet as far as it knows.
 cdef bint raft_is_founding(const Raft* r) noexcept nogil
-# While it is: whom it waits for. On the lowest founder, who alone asks, those who have not agreed lately; elsewhere the lowest.
-# `ids` has room for MAX_MEMBERS; returns how many.
+# The founders that this member waits for. For the lowest founder, those that have not agreed recently; for the others,
+# the lowest. `ids` has room for MAX_MEMBERS. Returns the count.
 cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil
-# Neither a vote nor an entry was ever stored here. A voter of whom that is true, in a group that has an entry, lost its disk.
-# Once it has learned that there is such a group, it takes no part under this id any more, whatever becomes of the others.
+# Whether no vote and no entry was ever stored here. A blank voter in a group with entries has lost its disk. Once it
+# learns of such a group, it never takes part under this id again.
 cdef bint raft_is_blank(const Raft* r) noexcept nogil
 # The log ends before what this member once acknowledged.
 cdef bint raft_is_behind(const Raft* r) noexcept nogil
@@ -29,10 +29,10 @@ cdef bint raft_word_of(const Raft* r, uint64_t id, uint64_t* term, uint64_t* ind
 cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1
 cdef uint64_t founders_digest(const Configuration* c) noexcept nogil       # never 0 or FOUNDERS_LOST_DISK
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil   # null without memory
-# ERR_BAD_CHANGE: it is none. `nonce` may be null.
+# ERR_BAD_CHANGE if it is not a founding entry. `nonce` may be null.
 cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil
 
-# The founding entry is here, and nothing that came after it decides who the members are.
+# The founding entry is in the log, and no later entry has changed the membership.
 cdef bint founding_is_unapplied(const Raft* r) noexcept nogil
 
 # ---- for the core
@@ -40,7 +40,7 @@ cdef bint founding_is_unapplied(const Raft* r) noexcept nogil
 cdef bint is_founding(const Raft* r) noexcept nogil            # raft_is_founding, unless the guard of it is off
 cdef bint is_first_founder(const Raft* r) noexcept nogil
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil         # this log, compared like votes
-# This log ends before (term, index), which was acknowledged: note it, with what else was forgotten.
+# Records that this log ends before the acknowledged entry (term, index), and assumes a lost vote and promise.
 cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
-cdef void word_remember(Raft* r, Progress* p) noexcept nogil   # `match` has grown
-cdef void word_fulfilled(Raft* r) noexcept nogil               # the log has grown
+cdef void word_remember(Raft* r, Progress* p) noexcept nogil   # call when `match` has grown
+cdef void word_fulfilled(Raft* r) noexcept nogil               # call when the log has grown

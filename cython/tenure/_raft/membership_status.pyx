@@ -1,12 +1,13 @@
-"""How a member stands to its group (lease rules 9 to 11): pure looks at its state, and the entry that begins every log.
+"""A member's membership status (lease rules 9 to 11), and the founding entry that begins every log.
 
-A *founder* is listed as a voter and has no entry yet. It is *blank* while it has not voted either: the founding vote leaves
-the digest of its list behind, which outlives the term that the vote itself is forgotten with. A member is *behind its word*
-when somebody remembers an acknowledgement of an entry that its log ends before, compared like votes: term, then index.
+A *founder* is listed as a voter and has no entry yet. It is *blank* if it has not voted either. A founding vote stores
+the digest of its list, which outlasts the term. A member's *word* is the last entry that a peer remembers it
+acknowledging. It is *behind* if its log ends before that entry, compared as in votes: by term, then index.
 
     founding entry   nonce u64 | voters u16 | learners u16 | their ids, u64 each       little-endian
 
-Everybody has the configuration of this entry as soon as he stores it, whatever his settings say: newcomers start with none.
+A member adopts this entry's configuration as soon as it stores it, whatever its settings say. New members start without
+one.
 """
 
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
@@ -107,9 +108,9 @@ cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nog
 
 
 cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
-    """Beside the entries a vote may be forgotten, and a promise to the leader of that time."""
+    """Along with the entries, the member may have lost a vote and a promise to the leader of that time."""
     if r.term == term and r.vote == NO_MEMBER:
-        r.vote = r.config.id    # it was somebody's
+        r.vote = r.config.id    # the vote may already have been cast
     if r.word_term == 0:
         promise_forgotten(r)
     if term > r.word_term or (term == r.word_term and index > r.word_index):
@@ -127,8 +128,9 @@ cdef void word_remember(Raft* r, Progress* p) noexcept nogil:
 
 
 cdef void word_fulfilled(Raft* r) noexcept nogil:
-    """With an entry of the present leader's own term everything is here that was committed when it was elected, also what
-    nobody remembers that this member acknowledged."""
+    """An entry of the current leader's term implies all entries committed before its election, including those that no
+    peer remembers this member acknowledging.
+    """
     if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
         return
     r.word_term = r.word_index = 0
@@ -158,7 +160,7 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
     cdef int32_t i
     for i in range(c.voters_count):
         digest = mixed(digest, c.voters[i])
-    digest = mixed(digest, 0)   # nobody's id: where the learners begin
+    digest = mixed(digest, 0)   # not a valid id: separates voters from learners
     for i in range(c.learners_count):
         digest = mixed(digest, c.learners[i])
     return digest if digest > FOUNDERS_LOST_DISK else 2

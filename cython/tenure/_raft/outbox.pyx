@@ -93,7 +93,7 @@ cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) no
 
 
 cdef uint64_t commit_to_tell(const Raft* r) noexcept nogil:
-    """While leases are asked for, nobody learns of a commit that the leader itself has not applied (rule 6)."""
+    """With leases on, no member learns of a commit that the leader has not applied (rule 6)."""
     if tells_applied_only(r) and guard_on(r.config.guards_off, GUARD_NOBODY_AHEAD):
         return min(r.log.committed, r.log.applied)
     return r.log.committed

@@ -1,4 +1,4 @@
-"""What the leader knows of one member, and how fast it may be fed."""
+"""The leader's view of one member's log, and flow control for it."""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -8,8 +8,8 @@ from tenure._raft.state cimport Progress, Raft
 
 cdef Progress* progress_of(Raft* r, uint64_t id) noexcept nogil         # null = not a member
 cdef bint progress_add(Vec[Progress]* all, uint64_t id, bint is_learner, uint64_t next) noexcept nogil
-# Makes `all` the members of a configuration: one that stays keeps what is known of it; one that is new, or was dropped on the
-# way, starts with `next` and counts as active. False without memory.
+# Updates `all` to a new configuration. Remaining members keep their progress. New or re-added ones start at `next` and
+# count as active. False without memory.
 cdef bint progress_follow(Vec[Progress]* all, const Changed* to, uint64_t next, uint64_t self_id) noexcept nogil
 cdef void progress_reset(Progress* p, uint64_t last_index, bint is_self) noexcept nogil
 cdef void progress_release(Vec[Progress]* all) noexcept nogil

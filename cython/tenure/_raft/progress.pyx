@@ -164,7 +164,7 @@ cdef void become_snapshot(Progress* p, uint64_t index) noexcept nogil:
 
 
 cdef void progress_begin_anew(Progress* p, uint64_t last_index) noexcept nogil:
-    """Its log ends at `last_index`, before what it acknowledged: it counts for nothing that it no longer has."""
+    """Reset a member that has lost acknowledged entries, so that only its log up to `last_index` counts."""
     p.match = 0
     p.sent_commit = 0
     p.acked_round = 0
@@ -184,7 +184,7 @@ cdef bint progress_matched(Progress* p, uint64_t index) noexcept nogil:
 
 
 cdef bint progress_rejected(Progress* p, uint64_t rejected, uint64_t hint) noexcept nogil:
-    """The append behind `rejected` was refused; try again behind `hint`. False when the reply is stale."""
+    """The append after `rejected` was refused; retry after `hint`. False if the reply is stale."""
     if p.state == REPLICATE:
         if rejected <= p.match:
             return False

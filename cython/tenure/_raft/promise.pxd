@@ -11,4 +11,5 @@ cdef int64_t promise_remaining(
     const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil
 cdef void promise_on_start(Raft* r) noexcept nogil
 cdef void promise_on_clock(Raft* r) noexcept nogil
-cdef void promise_forgotten(Raft* r) noexcept nogil     # the bound on disk is not the last one: wait out the longest there is
+# the stored bound may be outdated: wait out the longest possible promise
+cdef void promise_forgotten(Raft* r) noexcept nogil

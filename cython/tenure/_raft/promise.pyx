@@ -1,9 +1,9 @@
 """This member's promise: until `promise_until_ns` of its own clock it grants no vote and starts no campaign.
 
-The promise is kept by every member in every mode, learners included. Its fields are its own: no change of role, term,
-leader or configuration touches them. Exceptions are two: the holder itself may be voted for, and the holder may release, which
-is worth one term: a leader of `release_term` cleared its lease word before it told anybody, and that it was elected proves
-that no lease of a lower term was left; so promises made up to that term do not bind at release_term + 1.
+Every member keeps its promise, learners included. No change of role, term, leader or configuration affects it. There are
+two exceptions. The member may vote for the promise's holder. And the holder may release it for one term. The leader of
+`release_term` cleared its lease word before sending the release, and its election proves that no older lease is left. So
+promises made up to that term do not bind in release_term + 1.
 
 A member that restarts has forgotten what it promised, so it waits out the longest promise it ever made. That bound is hard
 state: a promise is never longer than the bound that is already durable; a leader that asks for more gets less until then.
@@ -52,7 +52,7 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
 cdef int64_t promise_remaining(
         const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil:
     if r.now_ns <= 0 or r.restart_wait_ns != 0:
-        return INT64_MAX  # without a clock nobody can tell whether a promise has passed
+        return INT64_MAX  # without a clock, the promise must be assumed to hold
     if r.now_ns >= r.promise_until_ns:
         return 0
     if candidate == r.promise_holder:
@@ -65,7 +65,7 @@ cdef int64_t promise_remaining(
 
 
 cdef void promise_on_start(Raft* r) noexcept nogil:
-    """Wait out the longest promise of the life before. It may have been made to anybody, in any term up to this one."""
+    """Wait out the longest promise from before the restart. It may have been made to any member, in any term so far."""
     if r.promise_bound_ns <= 0 or not guard_on(r.config.guards_off, GUARD_RESTART):
         return
     r.promise_holder = NO_MEMBER

@@ -9,11 +9,12 @@ Ready up to that number; apply `committed` (`raft_apply_conf_change` for each ch
 Writes are acknowledged in order.
 A function that returns a Code leaves the member unchanged unless it returns OK; ERR_MEMORY and ERR_INVARIANT fail it.
 
-Members: a new member starts with an empty configuration and waits to be fed; a leader learns of it by applying the change that
-adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host connects to everybody
-in the configuration and goes on receiving from every host that connects: a newcomer hears its leader before it knows any
-configuration, a dropped member is told so in one heartbeat more. A leader that applied its own removal refuses proposals with
-ERR_REMOVED and steps down when those who stay know of it (`on_removal`); its host should run on until then.
+Members: a new member starts with an empty configuration and waits for the log; a leader learns of it by applying the
+change that adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host
+connects to every member of the configuration and goes on receiving from every host that connects: a newcomer hears its
+leader before it knows any configuration, a dropped member is told so in one heartbeat more. A leader that applied its own
+removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its host
+should run on until then.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -28,23 +29,23 @@ cdef void raft_default_config(RaftConfig* config) noexcept nogil
 
 # `snapshot` (may be null) and `entries` are what storage recovered, `applied` what the state machine already contains.
 # The configuration is the one at `applied`. Takes its own reference to `lease` (may be null). Null without memory or with
-# state that contradicts itself. A member whose hard state holds a promise bound votes for nobody and does not campaign
-# until that bound has passed (H04).
+# state that contradicts itself. A member whose hard state holds a promise bound neither votes nor campaigns until that
+# bound has passed (H04).
 cdef Raft* raft_new(
     const RaftConfig* config, const HardState* hard, const Configuration* configuration, const Snapshot* snapshot,
     const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
 cdef void raft_free(Raft* r) noexcept nogil            # clears the lease word, releases everything
 
-# Keeps references of its own. ERR_UNKNOWN_PEER: a reply of somebody outside of the configuration, ignored.
+# Keeps references of its own. ERR_UNKNOWN_PEER: a reply from a member outside the configuration, ignored.
 cdef int raft_step(Raft* r, const Message* message, int64_t now_ns) noexcept nogil
 cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil
-# How many of the next ticks at least do nothing but count, the one that acts included (so never less than 1). The caller of
-# raft_tick may sleep that long and then make up for what went by; any input may make it shorter.
+# A lower bound, at least 1, on the ticks up to and including the next one that does more than count. The caller may sleep
+# that long and then catch up. Any input may shorten it.
 cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil
 # Whether one of the next `ticks` sends heartbeats because their time has come.
 cdef bint raft_beats(const Raft* r, int32_t ticks) noexcept nogil
-# Others beat now: heartbeats that are half due go with them, at the next tick, so that a host with many groups wakes the others
-# once for all of them.
+# Other groups are sending heartbeats: send this group's at the next tick if they are half due, so that a host with many
+# groups wakes each peer only once.
 cdef void raft_beat_along(Raft* r) noexcept nogil
 cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil
 # Appends entries; takes references of its own. `first_index` (may be null) is where they were put.
@@ -64,7 +65,7 @@ cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nog
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
 # Clears the word for the term, releases the promises to the best follower, steps down: graceful stop, stalled disk.
 cdef int raft_step_down(Raft* r, int64_t now_ns) noexcept nogil
-# The state machine goes back behind `applied`: a leader here has no lease until it has caught up again.
+# The state machine is rolling back below `applied`: there is no lease until it has caught up.
 cdef void raft_suspend_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_resume_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_forget_leader(Raft* r) noexcept nogil   # refused while leases are on
@@ -75,13 +76,13 @@ cdef bint raft_has_ready(const Raft* r) noexcept nogil
 cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil     # fills a zeroed Ready, to be given to ready_release
 cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil
 cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
-# To be called for every committed entry that `is_change`, in order, when the host applies it and before
-# raft_applied says so (a host that forgets is failed with ERR_INVARIANT). Afterwards `configuration` is the new one: connect to
-# who is new, let go of who has left (`conf_change_decode` gives the contexts), persist it with the next snapshot.
-# OK: the configuration is that of this entry, or of a later one that a snapshot brought. ERR_BAD_CHANGE, ERR_ALREADY_JOINT,
-# ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT, ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS: the change is impossible, here as
-# everywhere, and changes nothing (only without validation, in `disable_change_validation`). ERR_INVARIANT: it cannot be
-# read (a later version, damage); the member has failed.
+# To be called for every committed entry that `is_change`, in order, when the host applies it and before raft_applied says
+# so (a host that forgets is failed with ERR_INVARIANT). Afterwards `configuration` is the new one: connect to new
+# members, disconnect from removed ones (`conf_change_decode` gives the contexts), persist it with the next snapshot. OK:
+# the configuration is that of this entry, or of a later one that a snapshot brought. ERR_BAD_CHANGE, ERR_ALREADY_JOINT,
+# ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT, ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS: the change is impossible, here
+# as everywhere, and changes nothing (only without validation, in `disable_change_validation`). ERR_INVARIANT: it cannot
+# be read (a later version, damage); the member has failed.
 cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noexcept nogil
 # A snapshot of the state machine at `index` <= applied is durable; from now on it is what lagging members are sent.
 # `configuration` is the one at `index`; null = the present one (ERR_UNAVAILABLE when that is of a later index).

@@ -1,7 +1,7 @@
 """The pure Raft state machine: inputs, terms, Ready. The contract is in `raft.pxd`, the state in `state.pxd`.
 
-Rules of terms stand in one place, `raft_step`; what a role does with a message of its own term stands in one body per role.
-Deterministic: members are visited in the order of their ids, and chance comes from a seeded generator.
+`raft_step` holds all rules about terms. One function per role handles the messages of the current term. The code is
+deterministic: members are visited in id order, and randomness comes from a seeded generator.
 """
 
 from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint8_t, uint64_t
@@ -119,7 +119,7 @@ from tenure._raft.types cimport (
 )
 
 
-# ------------------------------------------------------------------------------------------------------------- life
+# -------------------------------------------------------------------------------------------------------- lifecycle
 
 cdef void raft_default_config(RaftConfig* config) noexcept nogil:
     memset(config, 0, sizeof(RaftConfig))
@@ -266,7 +266,7 @@ cdef inline bint is_leader_message(uint8_t type) noexcept nogil:
 
 
 cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
-    """A message of the past. Its sender may need to hear that the term has moved on; no stamp is echoed."""
+    """Handle a message of an older term. Its sender may need to learn the new term; no stamp is echoed."""
     cdef Message* reply
     if (r.config.check_quorum or r.config.pre_vote) and (m.type == MSG_HEARTBEAT or m.type == MSG_APP):
         # Without this a deposed leader, or a candidate whose term ran ahead in a partition, might never learn of each
@@ -279,7 +279,7 @@ cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef inline bint counts_are_possible(const Message* m) noexcept nogil:
-    """No group lives to see a term or an index of 2^62; sums with such a one from a broken peer might wrap around."""
+    """No real term or index reaches 2^62. Such a value from a broken peer could make sums overflow."""
     cdef uint64_t all_bits = m.term | m.index | m.log_term | m.commit | m.reject_hint
     if m.snapshot != NULL:
         all_bits |= m.snapshot.index | m.snapshot.term
@@ -358,7 +358,7 @@ cdef void refuse_remote_read(Raft* r, const Message* m) noexcept nogil:
 cdef void step_other(Raft* r, const Message* m) noexcept nogil:
     if is_leader_message(m.type):
         if r.role != FOLLOWER:
-            become_follower(r, m.term, m.from_)  # somebody else was elected in this term
+            become_follower(r, m.term, m.from_)  # another member was elected in this term
         r.election_elapsed = 0
         r.campaign_at_ns = 0
         r.lead = m.from_
@@ -437,8 +437,9 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
 cdef int32_t patience(const Raft* r) noexcept nogil:
     """How many ticks without a leader are enough to campaign.
 
-    Only one founder asks the others, so there is nobody to leave room for: it asks at the pace of heartbeats, that a group
-    begins as soon as the last one is there. A vote, though, waits for disks. Who is alone asks nobody, at a restart either.
+    Only one founder campaigns, so votes cannot split. It asks at the heartbeat rate, so that the group starts as soon as
+    the last founder is up. A real vote gets longer, because it waits for disks. A sole voter never waits, even after a
+    restart.
     """
     if r.role == CANDIDATE or not r.config.found_by_all:
         return r.election_timeout
@@ -620,7 +621,7 @@ cdef void raft_forget_leader(Raft* r) noexcept nogil:
 
 cdef void raft_report_unreachable(Raft* r, uint64_t id) noexcept nogil:
     cdef Progress* p = progress_of(r, id)
-    # Appends in flight are probably lost: find out where the member stands before streaming again.
+    # Appends in flight are probably lost: probe the member before streaming again.
     if r.failed != OK or r.role != LEADER or p == NULL:
         return
     if p.state == REPLICATE:

@@ -1,9 +1,9 @@
 """Log replication (Raft, section 5.3; pipelining as in Ongaro's dissertation, section 10.2.1).
 
-The leader appends, streams to each member within its window, and commits what a quorum has made durable in the leader's own
-term. A follower appends what fits behind an entry it shares with the leader and otherwise says where the logs may agree.
+The leader appends, streams to each member within its window, and commits what a quorum has made durable in the leader's
+own term. A follower appends what follows an entry it shares with the leader and otherwise says where the logs may agree.
 What the leader tells of commits is `commit_to_tell`: with leases on never above its own applied index. The leader's own
-acknowledgement comes, like everybody's, only after its write is durable.
+acknowledgement comes, like every member's, only after its write is durable.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -318,7 +318,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 
 
 cdef bint may_be_in_flight(const Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Whether the append that a probed member is paused behind may still come, or its answer, as far as this reply tells.
+    """Whether the probe that this member is paused for, or its answer, may still be in flight, given this reply.
 
     Messages come in their order, but over a slow link a large append takes many heartbeats, whose replies do not wait for the
     disk. So it is lost only when a heartbeat is answered that was sent after another one had overtaken it.
@@ -472,7 +472,7 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
-    """Make `c`, the configuration at `index`, the present one; everybody's progress starts anew."""
+    """Adopt `c`, the configuration at `index`, and reset all members' progress."""
     cdef uint64_t next = log_last_index(&r.log) + 1
     cdef int32_t i
     cdef bint enough = True
@@ -497,8 +497,8 @@ cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
 cdef bint restore(Raft* r, const Snapshot* s) noexcept nogil:
     """Take over a snapshot that is ahead of the log. False when there is nothing to take over.
 
-    Its configuration need not contain this member: the change that adds it may be in the log behind the snapshot, so that a
-    newcomer is fed from whatever snapshot there is. Until it has applied that change it is nobody's voter and no candidate.
+    Its configuration need not contain this member: the change that adds it may follow in the log, so any snapshot can
+    serve a new member. Until it applies that change, it neither votes nor campaigns.
     """
     cdef Snapshot* copy
     cdef size_t i

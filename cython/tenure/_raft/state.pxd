@@ -1,7 +1,7 @@
 """The state of one member of one group. Every module of the package works on this struct; none of them keeps more.
 
     offset <= applied <= applying <= committed <= last          stable <= persisting <= last
-    commit index told to anybody <= applied here                 (while leases are asked for)
+    commit index sent to any peer <= applied here                 (while leases are asked for)
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -16,8 +16,8 @@ cdef enum ProgressState:
     SNAPSHOT = 2            # nothing is appended until the snapshot has been installed
 
 cdef enum OnRemoval:
-    # What a leader does that has applied its own removal or demotion.
-    REMOVAL_STAY = 0        # it goes on leading, without a lease and without proposals, until somebody takes over
+    # What a leader does after applying its own removal or demotion.
+    REMOVAL_STAY = 0        # it keeps leading, without a lease or proposals, until another member takes over
     REMOVAL_STEP_DOWN = 1   # it follows at once; others may need its vote to learn that it was removed
     REMOVAL_HAND_OVER = 2   # it follows once a quorum knows, and names a successor
 
@@ -61,11 +61,11 @@ cdef struct Progress:
     int64_t rate_peer_ns
     int64_t rate_received_ns
     bint rate_refused
-    # What outlives a term, for it is about the member and not about this leadership.
+    # These fields describe the member, not this leadership, so they outlast the term.
     uint64_t word_term      # the last entry that it acknowledged to this process, compared like votes; 0 = none
     uint64_t word_index
     uint8_t refusal         # Refusal: what its last reply said
-    uint8_t agreed          # founding: so many rounds of asking are left in which its last consent counts as fresh
+    uint8_t agreed          # founding: rounds left in which its last consent counts as fresh
     int64_t wall_ahead_ns   # its wall clock minus this member's clock, when it was heard (own clock); 0 = never
     int64_t wall_heard_ns
     int64_t time_ahead_ns   # the same of the group's time, as it knows it
@@ -93,14 +93,14 @@ cdef struct Write:
 
 cdef struct SelfMessage:
     uint64_t number         # of the Ready that must be durable first
-    uint64_t behind         # so many of that Ready's messages to others were queued before it
+    uint64_t behind         # how many of that Ready's messages to peers were queued before it
     Message message
 
 cdef struct Departed:
     # A member that a change of the configuration has dropped.
     uint64_t id
     uint64_t match
-    bint told               # that it was dropped, as far as one heartbeat can say
+    bint told               # a last heartbeat has announced its removal
     int64_t lease_until_ns  # kept for the proof build alone (H18 off)
     uint64_t acked_round
 
@@ -126,7 +126,7 @@ cdef struct RaftConfig:
     bint async_storage      # committed entries are handed out only once durable here
     uint8_t on_removal      # OnRemoval
     bint commit_in_votes    # a refused vote says what is known to be committed
-    bint leader_applies_first       # nobody is told of a commit that the leader has not applied, with leases or without
+    bint leader_applies_first       # never announce a commit that the leader has not applied, even without leases
     bint found_by_all       # lease rules 9 to 11: how a group begins, and how a member comes back; off: as etcd/raft
     uint64_t nonce          # identifies this process, and the group if this process founds it; 0 = drawn from `seed`
     bint disable_change_validation  # changes of membership enter the log unchecked; switches leases off (H17)

@@ -1,6 +1,6 @@
 """The vocabulary of the pure Raft state machine: codes, entries, messages, Ready.
 
-Plain structs without behaviour, except for who owns what: an entry owns one reference to its payload, a message owns its
+Plain structs without behaviour, except for ownership: an entry owns one reference to its payload, a message owns its
 entries and its snapshot, a Ready owns everything in it. `*_release` gives up what is owned. A zeroed struct is empty.
 Nothing here is thread-safe but the payloads (`tenure._core.blob`).
 """
@@ -14,19 +14,19 @@ from tenure._core.vec cimport Vec
 cdef enum:
     NO_MEMBER = 0           # no leader, no vote, no holder
     MAX_MEMBERS = 32        # of each kind: incoming voters, outgoing voters, learners
-    ENTRY_ROOM_BYTES = 64   # a message has fewer entries than this goes into `max_message_bytes`, one at least
+    ENTRY_ROOM_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
     MAX_CHANGES = 64        # in one change of membership
     MAX_CHANGE_CONTEXT_BYTES = 1024     # of each of them
 
 cdef enum:
-    MAX_PROMISE_NS = 10000000000    # nobody promises for longer than 10 s
+    MAX_PROMISE_NS = 10000000000    # no promise lasts longer than 10 s
 
 cdef enum Code:
     OK = 0
     ERR_MEMORY = 1          # an allocation failed; the member has failed
     ERR_INVARIANT = 2       # a peer or the caller broke an invariant of the protocol; the member has failed
     ERR_NOT_LEADER = 3      # propose, read or transfer needs the leader and this member is not
-    ERR_NO_LEADER = 4       # a follower knows nobody to forward to
+    ERR_NO_LEADER = 4       # a follower knows no leader to forward to
     ERR_OVERLOADED = 5      # uncommitted bytes or pending reads are at their limit; try again
     ERR_TRANSFER = 6        # leadership is being handed over; try again
     ERR_TOO_LARGE = 7       # one entry is larger than a message may be
@@ -35,18 +35,18 @@ cdef enum Code:
     ERR_UNAVAILABLE = 10    # the index is not yet in the log
     ERR_BAD_TARGET = 11     # unknown member, or a learner, as target of a transfer
     ERR_STEPPED_DOWN = 12   # a pending read lost its leader
-    ERR_UNKNOWN_PEER = 13   # a reply of somebody who is not in the configuration; ignored
+    ERR_UNKNOWN_PEER = 13   # a reply from a member outside the configuration; ignored
     # Why a change of membership is refused. Nothing of it takes effect.
     ERR_CHANGE_PENDING = 14         # an earlier change may not be applied yet; try again
     ERR_ALREADY_JOINT = 15          # the configuration is joint: it must be left before the next change
     ERR_NOT_JOINT = 16              # there is no joint configuration to leave
     ERR_SIMPLE_IN_JOINT = 17        # a change without a joint configuration, while in one
     ERR_NEEDS_JOINT = 18            # more than one voter would change at once
-    ERR_NO_VOTERS = 19              # nobody would be left to vote
+    ERR_NO_VOTERS = 19              # no voters would be left
     ERR_JOINT_WITHOUT_VOTERS = 20   # a configuration without voters cannot become joint
     ERR_TOO_MANY_MEMBERS = 21       # more than MAX_MEMBERS of a kind
     ERR_BAD_CHANGE = 22             # the change itself is malformed: kind, member, size, version
-    ERR_LEARNER_FIRST = 23          # who is to vote must be a learner that has entries: a blank voter is one that lost its disk
+    ERR_LEARNER_FIRST = 23          # a new voter must be a learner with entries: a blank voter means a lost disk
     ERR_OTHER_GROUP = 24            # a message of another group that bears the same name; ignored
 
 cdef enum Role:
@@ -59,8 +59,8 @@ cdef enum EntryKind:
     ENTRY_NORMAL = 0
     ENTRY_CONF_CHANGE = 1
     ENTRY_CONF_CHANGE_V2 = 2
-    ENTRY_FOUNDING = 3      # the first of a log: the group's nonce and who founded it; followed like a change of membership
-    ENTRY_HOST = 4          # the hosts' own business: neither the core nor the state machine looks into it
+    ENTRY_FOUNDING = 3      # a log's first entry: the group's nonce and founders; applied like a membership change
+    ENTRY_HOST = 4          # for the hosts; opaque to the core and the state machine
 
 cdef enum ChangeKind:
     CHANGE_ADD_VOTER = 0        # a learner is promoted
@@ -71,7 +71,7 @@ cdef enum ChangeKind:
 cdef enum Transition:
     TRANSITION_AUTO = 0         # joint, and left automatically, only when there is more than one change
     TRANSITION_IMPLICIT = 1     # joint, left automatically
-    TRANSITION_EXPLICIT = 2     # joint, left by an empty change that somebody proposes
+    TRANSITION_EXPLICIT = 2     # joint, left by proposing an empty change
 
 cdef enum MessageType:
     MSG_APP = 1
@@ -88,10 +88,10 @@ cdef enum MessageType:
     MSG_READ_INDEX_RESP = 12
 
 cdef enum Refusal:
-    # Why a member refuses, where it is more than Raft's own rules or a promise: something that a person should hear.
+    # Reasons for a refusal, beyond Raft's own rules and promises, that an operator should know about.
     REFUSED_NOT = 0
     REFUSED_OTHER_FOUNDERS = 1      # it was given another list of founders
-    REFUSED_HAS_ENTRIES = 2         # it holds entries of a group: nothing is founded beside it
+    REFUSED_HAS_ENTRIES = 2         # it has entries of an existing group, so it will not found another
     REFUSED_LOST_DISK = 3           # it is counted as a voter, but has neither voted nor stored anything
     REFUSED_BEHIND = 4              # its log ends before what it once acknowledged: its directory was put back from a copy
 
@@ -139,7 +139,7 @@ cdef struct Snapshot:
     Configuration configuration
 
 cdef enum:
-    FOUNDERS_LOST_DISK = 1      # in the place of a digest: it learned that its group has entries while it had nothing
+    FOUNDERS_LOST_DISK = 1      # instead of a digest: this member found its group with entries while it had none
 
 cdef struct HardState:
     # Durable before any message that `Ready.after_append` holds may leave.

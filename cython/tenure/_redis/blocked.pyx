@@ -1,4 +1,4 @@
-"""See `blocked.pxd`."""
+"""Parses the timeouts of blocking commands, and registers them with the store's blocked requests."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 

@@ -1,13 +1,12 @@
-"""A call: one command with its arguments, the state that it looks at, and the reply that it makes.
+"""A call: one command with its arguments, the state that it runs on, and its reply.
 
-A call is either a *read*, of a committed state on any thread, or a *unit* (or a part of one: MULTI, scripts), of the head
-on the thread that evaluates. The functions that carry commands out do not know which: they look keys up by `find_key`,
-change by the effects' functions through `changed`, and speak by `say_...`. A command that only reads gives the same reply
-both ways.
+A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the
+evaluating thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through
+`changed`, and reply with `say_...`. A read-only command gives the same reply both ways.
 
-What a function decides before its first change costs nothing to refuse; so it checks its arguments first, as Redis does,
-then looks, then changes. A read that meets a key which has ended does not say so by itself (another member may see it
-alive): `undecided` is set, and the call is made again as a unit, which removes the key first.
+A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads,
+then writes. A read that meets an expired key must not report it as gone, because another member may still see it. It sets
+`undecided`, and the call runs again as an atomic write, which removes the key first.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -25,19 +24,19 @@ cdef enum CommandFlags:
     FLAG_WRITE = 1 << 0         # may change the state
     FLAG_READ = 1 << 1          # only reads it
     FLAG_GROWS = 1 << 2         # refused when the store is full (Redis: denyoom)
-    FLAG_MANY = 1 << 3          # may make several changes, of which the last may find no room: all of them are taken back then
+    FLAG_MANY = 1 << 3          # makes several changes, which are all undone if one finds no room
     FLAG_BLOCKING = 1 << 4      # may wait for a key
     FLAG_FAST = 1 << 5          # as Redis tells its clients
     FLAG_NO_SCRIPT = 1 << 6     # refused in scripts
     FLAG_NO_MULTI = 1 << 7      # refused between MULTI and EXEC
     FLAG_ADMIN = 1 << 8
     FLAG_PUBSUB = 1 << 9
-    FLAG_MOVABLE_KEYS = 1 << 10     # where its keys stand depends on its arguments
+    FLAG_MOVABLE_KEYS = 1 << 10     # the positions of its keys depend on its arguments
     FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state: the front end's, without a function here
-    FLAG_DANGEROUS = 1 << 12    # to people who type it: a category of the ACL
+    FLAG_DANGEROUS = 1 << 12    # in the ACL category @dangerous
     FLAG_MAY_READ = 1 << 13     # may turn out to only read: tried as a read first, as if it were FLAG_READ
-    FLAG_WHILE_PAUSED = 1 << 14       # goes on while a unit is paused, and changes nothing (Redis: allow-busy)
-    FLAG_DEDUPLICATED = 1 << 15         # what it asks for is counted once by itself, however often it is made
+    FLAG_WHILE_PAUSED = 1 << 14       # runs while a script is paused, and changes nothing (Redis: allow-busy)
+    FLAG_DEDUPLICATED = 1 << 15         # it deduplicates its own retries
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM
@@ -70,22 +69,22 @@ cdef struct Call:
     int32_t protocol            # 2 or 3
     int64_t now_ms              # the group's time
     Vec[char]* reply
-    bint undecided              # of a read: it must be made a unit
+    bint undecided              # of a read: it must run again as an atomic write
     bint full                   # the store has no room, or not for so large a value: what the call has changed must be undone
     bint lost                   # no memory for the reply
-    uint64_t ticket             # of a unit that may wait; 0: it may not
+    uint64_t ticket             # of a call that may block; 0: it may not
     bint blocked                # it does, and nothing was replied
-    uint32_t found              # of a read: keyspace hits. Those of a unit are counted in the store.
+    uint32_t found              # keyspace hits of a read; those of a write are counted in the store
     uint32_t absent             # ... and misses
     bint undone                 # it was ended, and the reply says why: what it has changed must be undone
-    # A unit that takes long may pause, when its caller says that it can go on with it later: `resume_atomic_write`. The caller
-    # keeps the call and its reply until then, and evaluates nothing else in this store.
+    # A long atomic write may pause if its caller sets this, and continues with `resume_atomic_write`. Until then the
+    # caller keeps the call and its reply, and evaluates nothing else in this store.
     bint pausable
     void (*resume)(Call* call, bint give_up) noexcept nogil         # not null: it is paused
     void* paused                # ... and what `resume` needs
     Savepoint* before           # ... and where the store goes back to if it is given up
-    Call* beside                # of a command with FLAG_WHILE_PAUSED: the unit that is paused; null: none is
-    Key for_user                # of a script: who may do no more in it than outside (users.pxd); none: somebody who may all
+    Call* beside                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
+    Key for_user                # of a script: the user whose permissions apply (users.pxd); empty: unrestricted
 
 
 # ---- looking
@@ -101,14 +100,14 @@ cdef Item* read_key(Call* c, Key key) noexcept nogil
 cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
 cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; none for null
 cdef const char* type_name(uint32_t type) noexcept nogil           # what Redis calls a kind of values
-# Afterwards each of `keys` lies in `copies`, which the caller releases: what changes the store leaves them alone. False: there
-# is no memory.
+# Copies the bytes of `keys` into `copies`, so that changes to the store do not affect them. The caller releases `copies`.
+# False without memory.
 cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
 # ---- changing. False: there is no room, and the function returns at once.
 
 cdef bint changed(Call* c, bint done) noexcept nogil
-# Why a call is `full`. True: what it would make is too large, and others may still change something.
+# Replies with the reason why a call is `full`. True if only its own result is too large, so other writes may succeed.
 cdef bint say_no_room(Call* c) noexcept nogil
 
 # ---- instants. The state and `now_ms` have the group's time, clients have the date: Unix time as the group sees it.
@@ -138,7 +137,7 @@ cdef void say_nil(Call* c) noexcept nogil
 cdef void say_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
 cdef void say_array(Call* c, uint64_t count) noexcept nogil
 cdef void say_map(Call* c, uint64_t pairs) noexcept nogil
-# What was said since the reply had `begin` bytes becomes an array or a map, whose count is known only now.
+# Wraps the reply from offset `begin` in an array or map, for a count that was not known in advance.
 cdef void say_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil
 cdef void say_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil
 cdef void say_set(Call* c, uint64_t count) noexcept nogil

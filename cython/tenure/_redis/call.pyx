@@ -1,4 +1,4 @@
-"""Looking, refusing and replying, the same for every command; see `call.pxd`."""
+"""The helpers that all commands use to find keys, parse arguments and reply."""
 
 from libc.math cimport isinf
 from libc.stdint cimport INT64_MAX, INT64_MIN, UINT64_MAX, int64_t, uint32_t, uint64_t

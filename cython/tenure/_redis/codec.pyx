@@ -1,7 +1,7 @@
-"""Requests in Redis's language and their replies, for Python: bytes in, bytes out. Any thread that has the GIL.
+"""Encodes Redis commands as requests and decodes their replies, for Python. Any thread that has the GIL.
 
-`encode` makes what a coordinator dispatches; `decode` makes Python's own things of what comes back, and raises `ReplyError`
-for a reply that is an error. Importing this module teaches the store the language with all its commands.
+`encode` builds what a coordinator dispatches. `decode` returns Python objects, and raises `ReplyError` for an error
+reply. Importing this module registers the Redis language and all its commands with the store.
 """
 
 from libc.stdint cimport int32_t, uint32_t

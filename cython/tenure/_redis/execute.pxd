@@ -1,4 +1,4 @@
-"""Carrying a request out: as a read of a committed state, or as a unit of the head."""
+"""Executes a command, as a read of a committed state or as an atomic write on the head."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t
 
@@ -12,11 +12,11 @@ cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char
 
 # Each replies by appending to `call.reply`; `command`, `arguments`, `count`, `database`, `protocol` and `reply` are filled in.
 
-# A command that only reads, on any thread, of a root that is pinned. False: it must be made a unit, and the reply is as it was.
+# Runs a read-only command on a pinned root, on any thread. False: it must run as an atomic write; the reply is unchanged.
 cdef bint execute_read(Call* call, const char* base, const Root* root, int64_t now_ms) noexcept nogil
-# Any command, as a unit of its own. Whatever it could not finish is undone, and the reply says why.
-# Where `call.pausable` is set it may return with `call.resume` set: it is not over, and nothing was replied.
+# Runs any command as its own atomic write. Whatever it could not finish is undone, and the reply says why. Where
+# `call.pausable` is set it may return with `call.resume` set: it is not over, and nothing was replied.
 cdef void execute_atomic_write(Call* call, Store* store, int64_t now_ms) noexcept nogil
-# Goes on with a unit that paused, for about a millisecond; it may pause again. `give_up`: it ends now, nothing of it stays,
-# and the reply says that it was killed.
+# Continues a paused atomic write for about a millisecond; it may pause again. `give_up` aborts it, undoes its changes,
+# and replies that it was killed.
 cdef void resume_atomic_write(Call* call, bint give_up) noexcept nogil

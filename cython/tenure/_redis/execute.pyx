@@ -1,4 +1,4 @@
-"""See `execute.pxd`."""
+"""Checks a command's name and arity, runs it, and undoes an atomic write that could not finish."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdio cimport snprintf

@@ -1,4 +1,4 @@
-"""Where the keys of a request stand among its arguments."""
+"""Finds the keys among a command's arguments."""
 
 from libc.stdint cimport uint32_t
 

@@ -1,4 +1,4 @@
-"""See `key_arguments.pxd`. The table says it for most; here are those whose arguments decide."""
+"""Computes the positions of a command's keys, from the command table or, for movable keys, from its arguments."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strcmp, strlen, strncmp

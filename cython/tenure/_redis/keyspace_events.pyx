@@ -1,4 +1,4 @@
-"""See `keyspace_events.pxd`. Also the command that changes the setting."""
+"""Emits the keyspace events of Redis commands, and implements the command that changes their setting."""
 
 from libc.stdint cimport uint32_t
 from libc.string cimport strcmp

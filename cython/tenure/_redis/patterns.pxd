@@ -3,5 +3,5 @@
 from tenure._store.node cimport Key
 
 cdef bint pattern_fits(Key pattern, Key text) noexcept nogil
-# What every text that fits begins with.
+# The prefix of every string that matches.
 cdef Key pattern_prefix(Key pattern) noexcept nogil

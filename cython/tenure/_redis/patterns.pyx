@@ -1,4 +1,4 @@
-"""See `patterns.pxd`. No recursion: only the last star has to be tried with more characters."""
+"""Matches Redis's glob patterns without recursion: only the last star ever needs backtracking."""
 
 from libc.stdint cimport uint32_t
 

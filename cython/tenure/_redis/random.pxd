@@ -1,4 +1,4 @@
-"""Chance, for commands that answer at random. What they change is written down as effects, so members need not throw alike."""
+"""Random numbers for commands such as SPOP. Their changes are logged as effects, so members need not draw the same."""
 
 from libc.stdint cimport uint64_t
 

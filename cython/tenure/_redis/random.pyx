@@ -1,4 +1,4 @@
-"""See `random.pxd`."""
+"""A per-thread random generator, and sampling without replacement."""
 
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport malloc
@@ -42,7 +42,7 @@ cdef void choose_few(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept no
 
 
 cdef void choose_many(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
-    """Selection sampling (Knuth, TAOCP 2, 3.4.2 S): each is looked at once."""
+    """Selection sampling (Knuth, TAOCP 2, 3.4.2 S): one pass over all candidates."""
     cdef uint64_t taken = 0, i = 0
     while taken < wanted:
         if random_below(all - i) < wanted - taken:

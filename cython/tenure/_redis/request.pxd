@@ -1,8 +1,9 @@
 """Requests in Redis's language: commands on their way to the leader, and their outcome there.
 
     request        language u8 = 1, protocol u8, command
-    transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/codec.pxd): how many watched keys, how many parts
-                   watched    database, key, version: that of the unit which last changed it; 0: there was none
+    transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/codec.pxd): how many watched keys, how many
+    parts
+                   watched    database, key, version: that of its last change; 0: there was none
                    part       0, a reply that is known already; or 1, command
     watch          language u8 = 1, 0x40, command, whose arguments are keys
     command        database, how many arguments, each with its size in front

@@ -1,4 +1,4 @@
-"""Making requests, and evaluating them; see `request.pxd`. Importing this module teaches the store the language."""
+"""Builds and evaluates Redis requests. Importing this module registers their language with the store."""
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
@@ -174,7 +174,7 @@ cdef bint is_mark(Key word) noexcept nogil:
 
 
 cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
-    """By the rights that its user has here and now, whatever the member of its client knew of them."""
+    """Check the user's current permissions here, whatever the client's member knew of them."""
     cdef char text[REFUSAL_BYTES]
     cdef Refusal why = REFUSED_COMMAND
     cdef uint64_t version
@@ -381,7 +381,7 @@ cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept 
     if running.is_transaction:
         c.lost = c.lost or lost
         arguments_release(&running.arguments)
-        code = <int>EVALUATION_NO_MEMORY if give_up else execute_parts(running)     # nobody asks why
+        code = <int>EVALUATION_NO_MEMORY if give_up else execute_parts(running)     # the reason is not used
         if code == EVALUATION_PAUSED:
             return code
         code = end_transaction(running, code)
@@ -393,7 +393,7 @@ cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept 
 
 
 cdef bint run_while_paused(const Call* paused, Reader* r, int32_t protocol, Vec[char]* answer) noexcept nogil:
-    """A command for which it does not matter that a unit is paused."""
+    """Run a command that is allowed while another request is paused."""
     cdef Arguments arguments
     cdef Call c
     cdef bint may = False
@@ -435,7 +435,7 @@ cdef bint answer_while_paused(Store* store, const char* request, uint32_t size, 
 
 
 cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answer) noexcept nogil:
-    """Of keys that somebody wants to watch."""
+    """Answer a WATCH with the versions of its keys."""
     cdef uint64_t database = take_number(r), count = take_number(r)
     cdef const Item* item
     cdef uint64_t version

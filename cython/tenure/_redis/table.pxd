@@ -5,8 +5,8 @@ A family of commands (strings, hashes, ...) is a module: functions that take a `
 `declare`. COMMAND, the checks of every request, the documentation and the tests read this table, so a new command is a
 row and a function.
 
-The table is filled while modules are imported (`commands/every.pyx` names them) and does not change afterwards; any thread
-may look.
+The table is filled while modules are imported (`commands/every.pyx` names them) and does not change afterwards; any
+thread may read it.
 """
 
 from libc.stdint cimport int32_t, uint32_t

@@ -1,4 +1,4 @@
-"""A host's directory: whose it is, that nobody else has it, and how often it was started."""
+"""A host's data directory: its identity, its exclusive lock, and its start counter."""
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
@@ -13,7 +13,7 @@ cdef struct Directory:
     int name_error              # errno of a new directory whose name could not be synced in its parent, and only that; else 0
     bint has_log                # a log was begun here: a directory without one has lost it
     uint8_t cluster_id[16]
-    uint64_t host_id            # in the settings that made it
+    uint64_t host_id            # the id in the settings that created the directory
     uint64_t member_id          # in its group: `host_id`, unless the group gave it another
 
 # Creates what is missing, locks, checks cluster id, host id and format version, counts this start and syncs. Null with

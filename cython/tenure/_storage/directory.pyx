@@ -1,4 +1,4 @@
-"""A host's directory: whose it is, that nobody else has it, and how often it was started.
+"""Opens a host's data directory: checks its identity, locks it, and counts the start.
 
 Two small files beside the log: `lock`, held for as long as the directory is open (its content, the owner's process id, is
 for people), and `identity`, replaced as a whole (temporary name, sync, rename, sync of the directory) by every start.
@@ -65,7 +65,7 @@ cdef int write_identity(const Directory* directory) noexcept nogil:
 
 
 cdef bint is_ours(const char* name) noexcept nogil:
-    """What may stand in a directory whose identity is still to be written."""
+    """Whether this file may exist in a directory that has no identity yet."""
     return (
         strcmp(name, b"lock") == 0 or strcmp(name, b"identity.new") == 0 or strcmp(name, b"lost+found") == 0
         or strcmp(name, b"members") == 0 or strcmp(name, b"members.new") == 0   # left when unsynced bytes were lost
@@ -96,7 +96,7 @@ cdef bint check_empty(const Directory* directory, StorageError* error) noexcept 
 
 
 cdef bint load_identity(const char* path, IdentityFile* identity, bint* exists, StorageError* error) noexcept nogil:
-    """Read an identity file and see that it is whole. False with the error filled in; one that is not there is none."""
+    """Read and verify an identity file. False with the error filled in; a missing file is not an error."""
     cdef uint64_t size = 0
     cdef size_t got = 0
     cdef int fd
@@ -269,7 +269,7 @@ cdef void directory_close(Directory* directory) noexcept nogil:
     free(directory)
 
 
-# ---- edge: tools that look at a directory before they open it ----
+# ---- edge: tools that inspect a directory before they open it ----
 
 def identity_of(path) -> tuple[bytes, int, int, int] | None:
     """Whose directory this is: (cluster id, host id, how often it was started, member id); None where no identity is.
@@ -277,7 +277,7 @@ def identity_of(path) -> tuple[bytes, int, int, int] | None:
     The host id is the one of the settings that made it, the member id the one in its group.
 
     Raises:
-        StorageError: and its kinds: the identity cannot be read, is damaged, or was written by a newer tenure.
+        StorageError: the identity cannot be read, is damaged, or was written by a newer tenure.
     """
     cdef bytes name = os.fsencode(os.path.join(path, "identity"))
     cdef const char* c_name = name
@@ -299,7 +299,7 @@ def identity_of(path) -> tuple[bytes, int, int, int] | None:
 
 @cython.final
 cdef class DirectoryLock:
-    """The lock of a directory, held from construction until `close`: nobody opens the directory meanwhile."""
+    """Holds a directory's lock from construction until `close`, so that no member can open it."""
 
     cdef int fd
 
@@ -325,7 +325,7 @@ cdef class DirectoryLock:
         self.close()
 
     def close(self) -> None:
-        """Give the directory free. May be repeated."""
+        """Release the lock. May be called repeatedly."""
         if self.fd >= 0:
             file_unlock(self.fd)
             self.fd = -1

@@ -1,4 +1,4 @@
-"""Codes of the storage package, and where it went wrong."""
+"""The storage layer's error codes, and the struct that locates an error."""
 
 from libc.stdint cimport int32_t, uint64_t
 

@@ -71,7 +71,7 @@ cdef object version_of(path):
 
 
 cdef object owner_of(path, number):
-    """Who may do what this process may not, where that was the trouble."""
+    """Describe the path's owner, if the error was about permissions."""
     if number not in (EACCES, EPERM):
         return ""
     directory = os.path.dirname(path)

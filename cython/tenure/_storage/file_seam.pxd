@@ -1,7 +1,7 @@
 """Every file operation of the storage package. Each answers 0 or an errno; any thread.
 
-In production these are the system calls with their loops around interruptions and short counts, and one look at a
-pointer that is null. Tests put faults behind that pointer: see `file_seam.pyx`.
+In production these are the system calls with their loops around interruptions and short counts, and one check of a null
+pointer. Tests put faults behind that pointer: see `file_seam.pyx`.
 """
 
 from libc.stdint cimport uint64_t
@@ -43,12 +43,12 @@ cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
 # another has it. `file_unlock` ends it for all of them, and closes the descriptor.
 cdef int file_lock(const char* path, int* fd) noexcept nogil
 cdef void file_unlock(int fd) noexcept nogil
-# Whether anybody has the lock; nothing is made or written.
+# Whether any process holds the lock. Creates and writes nothing.
 cdef int file_is_locked(const char* path, bint* locked) noexcept nogil
 cdef void file_lock_sign(int fd) noexcept nogil                     # the owner's process id, for people: no promise
 
 
-# The seam: what tests put in place of the system calls. `file_faults.pyx` is the only one who does.
+# The hooks with which tests replace the system calls. Only `file_faults.pyx` installs any.
 cdef struct FileHooks:
     int (*open)(const char* path, OpenHow how, int* fd) noexcept nogil
     void (*close)(int fd) noexcept nogil

@@ -351,7 +351,7 @@ cdef int file_lock(const char* path, int* fd) noexcept nogil:
         return errno
     if lock_whole_file(fd[0], F_WRLCK) == 0:
         return 0
-    result = EAGAIN if errno == EACCES else errno       # POSIX allows both for a lock that somebody has
+    result = EAGAIN if errno == EACCES else errno       # POSIX allows either for a lock that is held
     posix_close(fd[0])
     fd[0] = -1
     return result

@@ -1,4 +1,4 @@
-// What stands on disk: the structs of the identity file, of log segments and of snapshot files, in the byte order of every machine we
+// The disk formats: the structs of the identity file, of log segments and of snapshot files, in the byte order of every machine we
 // build for, and their checksums. Changing anything here means a new version. Pure functions; no state.
 //
 // A segment is a SegmentHeader and then batches, end to end; behind the last one there are zeros. A batch is a
@@ -44,7 +44,7 @@ struct IdentityFile {
     uint64_t start_counter;
     uint32_t flags;
     uint32_t unused;
-    uint64_t member_id;  // who the host is in its group, where that gave it another id than its settings; 0: `host_id`
+    uint64_t member_id;  // the id that the group assigned, if it differs from the settings; 0: `host_id`
 };
 
 struct SegmentHeader {
@@ -54,7 +54,7 @@ struct SegmentHeader {
     uint8_t cluster_id[16];
     uint64_t host_id;
     uint64_t sequence;
-    uint64_t salt;  // random: no batch of another segment, or of this file's former life, carries it
+    uint64_t salt;  // random: no batch of another segment, or of an earlier use of this file, carries it
     uint64_t capacity;
     uint64_t oldest_needed;
     uint8_t unused[56];

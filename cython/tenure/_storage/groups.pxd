@@ -20,14 +20,14 @@ cdef struct GroupLog:
     Vec[TermRun] terms          # of the entries above the snapshot
 
 cdef inline uint64_t group_base(const GroupLog* log) noexcept nogil:
-    """The index that the log starts behind."""
+    """The index after which the log starts."""
     return log.snapshot.index if log.snapshot != NULL else 0
 
 # Sorted by group. Null: not there, or no memory to create it.
 cdef GroupLog* groups_find(Vec[GroupLog]* groups, uint32_t group, bint create) noexcept nogil
 cdef void groups_release(Vec[GroupLog]* groups) noexcept nogil
 
-# Whether `entry` may come next: it replaces one that is there, or stands right behind the last.
+# Whether `entry` may come next: it replaces an existing entry or directly follows the last.
 cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil
 cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil                # False without memory
 # `voids`: the entries above the snapshot are of another history, so the log is empty behind it. False without memory.

@@ -1,4 +1,4 @@
-"""Looking at a host's directory without changing anything: for tools.
+"""Read-only access to a host's log, for tools.
 
 A `LogReader` reads what a start would read, by the same functions, and stops where a start would refuse; it takes no lock,
 writes nothing, and opens every file for reading only. A directory that a process has locked is refused: what it is writing

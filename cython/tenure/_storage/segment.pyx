@@ -2,7 +2,7 @@
 
 A batch is sealed (its header filled in, both checksums) and written by one pwrite and one fdatasync. Each batch names the
 checksum of the one before, so none can be left out, and repeats its own offset and the segment's salt, so none that is
-found can be of another life of the file.
+found can be left over from an earlier use of the file.
 
 A preallocated block that is written for the first time costs its sync an update of the file's metadata; one that was written
 before does not. So a small batch that reaches new blocks takes zeros for the next ones along, under the same sync: most
@@ -88,7 +88,7 @@ cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
         until = min((end + ZERO_AHEAD_BYTES) & ~<uint64_t> 4095, wal.capacity)
         result = file_write(wal.fd, zeros, until - end, end)
         wal.zeroed = until
-    # no room for what nobody asked for (a file system that copies on write) is no failure of the log
+    # the zeros are optional, so lacking space for them (on a copy-on-write file system) is not a failure
     return 0 if storage_code_of(result) == STORAGE_FULL else result
 
 

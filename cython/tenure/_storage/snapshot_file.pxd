@@ -19,7 +19,7 @@ cdef struct SnapshotName:
     uint64_t term
 
 cdef struct SnapshotBytes:
-    # Which bytes: two members' snapshots of one index may differ.
+    # Identifies a file's exact bytes, because two members' snapshots of one index may differ.
     uint64_t size               # of the whole file
     uint32_t checksum           # the last of its chain, which stands in its footer; 0 = not known
     uint32_t unused
@@ -55,10 +55,10 @@ cdef struct SnapshotSource:
     uint32_t previous           # behind the footer: the checksum of the whole file
     Snapshot snapshot
 
-# What is there of a group, oldest first; by name alone. A StorageCode.
+# Lists a group's snapshots, oldest first, from their names alone. A StorageCode.
 cdef int snapshot_list(
     const Directory* directory, uint32_t group, Vec[SnapshotName]* names, StorageError* error) noexcept nogil
-# Removes what a crash left unfinished, of all groups, but for what was received and may be gone on with.
+# Removes the unfinished files that a crash left, of all groups, except resumable downloads.
 cdef int snapshot_sweep(const Directory* directory, StorageError* error) noexcept nogil
 # Removes the group's files below `index`.
 cdef int snapshot_remove_below(
@@ -73,20 +73,20 @@ cdef int snapshot_finish(SnapshotSink* sink) noexcept nogil
 cdef void snapshot_sink_close(SnapshotSink* sink) noexcept nogil        # what is unfinished is removed; null is fine
 cdef void snapshot_sink_keep(SnapshotSink* sink) noexcept nogil         # the same, but what is resumable stays
 
-# A file that comes from elsewhere, as the bytes that it is: receive, append, check, publish, close. `offset` 0 begins it anew;
-# above that the file is there, and what stands behind `offset` is cut off.
+# Receives another member's file verbatim: receive, append, check, publish, close. `offset` 0 starts a new file; otherwise
+# the existing one is truncated to `offset`.
 cdef SnapshotSink* snapshot_receive(
     const Directory* directory, uint32_t group, const ReceivedName* received, uint64_t offset, StorageError* error
 ) noexcept nogil
-# What is there of such files of a group, lowest index first; by name alone. A StorageCode.
+# Lists a group's partly received files, lowest index first, from their names alone. A StorageCode.
 cdef int snapshot_list_received(
     const Directory* directory, uint32_t group, Vec[ReceivedName]* names, StorageError* error) noexcept nogil
-# To read how far one is sound: `offset` behind each piece that `snapshot_read` gave.
+# Opens a partial file to find its valid length: `offset` after the last piece that `snapshot_read` returned.
 cdef SnapshotSource* snapshot_open_received(
     const Directory* directory, uint32_t group, const ReceivedName* received, StorageError* error) noexcept nogil
 cdef int snapshot_drop_received(const Directory* directory, uint32_t group, StorageError* error) noexcept nogil
 cdef int snapshot_append_raw(SnapshotSink* sink, const char* bytes, size_t size) noexcept nogil
-# To read what came, before it is published: a reader that reaches its end knows that it is whole.
+# Opens a received file before it is published. Reading it to the end verifies it.
 cdef SnapshotSource* snapshot_check(
     const SnapshotSink* sink, const Directory* directory, uint32_t group, const SnapshotName* name, StorageError* error
 ) noexcept nogil

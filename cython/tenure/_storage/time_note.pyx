@@ -1,4 +1,4 @@
-"""See `time_note.pxd`. One thread at a time."""
+"""Reads and writes the file `time`, which carries the group's time across a restart. One thread at a time."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset

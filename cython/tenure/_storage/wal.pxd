@@ -17,7 +17,7 @@ cdef uint64_t wal_torn_offset(Wal* wal) noexcept nogil                    # wher
 
 # Adds to the batch in memory: entries replace whatever stood at or above entries[0].index in that group.
 cdef int wal_add(Wal* wal, uint32_t group, const HardState* hard, const Entry* entries, size_t count) noexcept nogil
-# From now on the group's log starts behind this snapshot (which is durable in its own file).
+# From now on the group's log starts after this snapshot (which is durable in its own file).
 cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) noexcept nogil
 # One write and one fdatasync: all that was added is durable when it returns STORAGE_OK. After any other answer the log is
 # dead: every later call answers the same.

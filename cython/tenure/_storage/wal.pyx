@@ -561,7 +561,7 @@ cdef int wal_compact(Wal* wal) noexcept nogil:
         if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, wal.oldest_needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         wal.record_count += 1
-        wal.has_snapshots = True        # so that the flush looks
+        wal.has_snapshots = True        # so that the flush checks for unneeded segments
     return wal_flush(wal)
 
 
@@ -692,7 +692,7 @@ cdef class WriteAheadLog:
     def add_snapshot(
             self, uint32_t group, uint64_t index, uint64_t term, voters=(), outgoing=(), learners=(),
             learners_next=(), bint auto_leave=False) -> None:
-        """Say that a snapshot at this position is durable, and that the group's log starts behind it."""
+        """Record that a snapshot at this position is durable, and that the group's log starts after it."""
         cdef Wal* wal = self.alive()
         cdef Snapshot snapshot
         memset(&snapshot, 0, sizeof(snapshot))
@@ -770,12 +770,12 @@ cdef class WriteAheadLog:
 
     @property
     def member_id(self) -> int:
-        """Who this host is in its group: the host id, unless the group gave it another."""
+        """This host's member id: the host id, unless the group assigned another."""
         self.alive()
         return self.directory.member_id
 
     def identify(self, uint64_t member_id, uint64_t start_counter) -> None:
-        """From now on, and after every restart, it is this member, and was started that often."""
+        """Durably set the member id and the start counter."""
         cdef StorageError error
         cdef int result
         self.alive()
@@ -797,7 +797,7 @@ cdef class WriteAheadLog:
         return self.directory.fresh
 
     def close(self) -> None:
-        """Close the log and give the directory free. What was not flushed is lost."""
+        """Close the log and unlock the directory. Unflushed records are lost."""
         wal_close(self.wal)
         self.wal = NULL
         directory_close(self.directory)

@@ -1,4 +1,4 @@
-"""Reading a log back: what `wal_open` does before it writes, and what tools do that only look. The opener's thread."""
+"""Log recovery, used by `wal_open` before it writes and by read-only tools. Runs on the opening thread."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -20,7 +20,7 @@ cdef struct Scan:
     uint64_t synced             # the highest synced offset that any header records
     uint32_t previous
     bint closed
-    bint dirty                  # something other than zeros stands behind the end
+    bint dirty                  # non-zero bytes follow the end
     uint64_t dirty_end
     char path[PATH_BYTES]
 

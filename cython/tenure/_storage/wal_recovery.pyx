@@ -1,13 +1,13 @@
 """Reading a log back, and telling a torn tail from damage.
 
-Segments are read in order, batch by batch. The first place X of a segment where no valid batch that follows the one before
-stands is its end. Why it ends there decides:
+Segments are read in order, batch by batch. A segment ends at the first offset X without a valid batch that continues the
+previous one. There are three cases:
 
-- Nothing but zeros behind X: the log simply ends.
-- Some batch header of this segment, before X or behind it, says that bytes above X were durable: this is damage, and
-  the answer is STORAGE_CORRUPT. A batch is written only after the one before it is durable, so a header behind X says so.
-- Otherwise what stands at X was never acknowledged: a torn tail. It is overwritten with zeros, so that neither it nor
-  a part of it can ever be read again.
+- Nothing but zeros after X: the log simply ends.
+- Some batch header of this segment, before X or after it, says that bytes above X were durable: this is damage, and the
+  answer is STORAGE_CORRUPT. A batch is written only after the one before it is durable, so a header after X says so.
+- Otherwise the data at X was never acknowledged: a torn tail. It is overwritten with zeros, so that neither it nor a part
+  of it can ever be read again.
 
 Every segment but the last must end with a closing batch; only a crash while turning over leaves the last but one without it,
 and then the last holds its first batch alone. Nothing at all is changed before every segment and every group was found
@@ -363,7 +363,7 @@ cdef bint scan_batch(Wal* wal, Scan* scan, Recovery* recovery, uint32_t* flags, 
 
 
 cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
-    """Look behind the end: what the headers there say was durable, and how far anything but zeros reaches."""
+    """Scan past the end: what the headers there record as durable, and how far non-zero bytes reach."""
     cdef char* chunk
     cdef uint64_t at = scan.at, i
     cdef size_t got = 0, fresh, room = <size_t> min(<uint64_t> CHUNK_BYTES, scan.size - scan.at)

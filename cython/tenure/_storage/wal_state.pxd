@@ -12,7 +12,7 @@ cdef struct RecoveredGroup:
     uint32_t group
     HardState hard
     bint has_snapshot
-    Snapshot snapshot           # entries start behind it
+    Snapshot snapshot           # entries start after it
     Vec[Entry] entries
 
 cdef struct SegmentUse:
@@ -28,7 +28,7 @@ cdef struct Wal:
     Directory* directory
     uint64_t segment_bytes
     bint sync
-    bint read_only              # only looked at: nothing is repaired
+    bint read_only              # nothing is repaired
     StorageError error          # code 0 = alive
     int fd                      # the current segment
     char path[512]

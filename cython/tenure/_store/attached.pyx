@@ -26,7 +26,7 @@ from tenure._store.held_state import Snapshot
 from tenure.errors import Overloaded
 
 cdef enum:
-    SLICE_NS = 100000000        # A12: a member that dies wakes nobody
+    SLICE_NS = 100000000        # A12: a member that dies wakes no waiter
 
 ctypedef bint (*Condition)(Reader reader, uint64_t argument) noexcept
 

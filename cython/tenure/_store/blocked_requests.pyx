@@ -1,4 +1,4 @@
-"""See `blocked_requests.pxd`."""
+"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
@@ -10,7 +10,7 @@ cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
 
 
 cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    """Of the first waiter whose ticket is not below."""
+    """The position of the first waiter whose ticket is at least `ticket`."""
     cdef size_t low = 0, high = w.waiters.size, middle
     while low < high:
         middle = (low + high) // 2
@@ -22,7 +22,7 @@ cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept 
 
 
 cdef size_t place_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
-    """Of the first that is not below."""
+    """The position of the first entry that is at least (digest, ticket)."""
     cdef size_t low = 0, high = w.keys.size, middle
     cdef const WaitedKey* one
     while low < high:
@@ -105,7 +105,7 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
 
 
 cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
-    """It does not wait any more."""
+    """Remove a waiter from the table."""
     cdef Waiter* waiter = w.waiters.data[at]
     cdef uint64_t digest
     cdef uint32_t i

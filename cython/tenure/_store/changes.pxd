@@ -1,4 +1,4 @@
-"""Effects as they stand in an entry, one after another, for code that applies them or reports them. See `effects.pxd`."""
+"""Iterates over the effects in a log entry, for code that applies or reports them. `effects.pxd` has the format."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -10,17 +10,17 @@ cdef enum:
     MOST_VALUE = 1 << 29        # bytes, as with Redis: what any build may have stored
 
 cdef enum Effect:
-    # The numbers stand in logs: none is ever given another meaning.
+    # These numbers are stored in logs, so their meanings must never change.
     EFFECT_ATOMIC_WRITE = 1
     EFFECT_TIME = 2             # ms
     EFFECT_STRING = 3           # database, key, instant, value
     EFFECT_DROP = 4             # database, key
     EFFECT_END = 5              # database, key, instant
-    EFFECT_SPLICE = 6           # database, key, at, how many bytes go, those that come
+    EFFECT_SPLICE = 6           # database, key, offset, number of bytes removed, bytes inserted
     EFFECT_ELEMENT = 7          # database, key, type, element's key, value
-    EFFECT_LOSE = 8             # database, key, element's key without what stands in front
-    EFFECT_MOVE = 9             # database, key, database, key: what stood there goes
-    EFFECT_COPY = 10            # the same, and it stays where it was
+    EFFECT_LOSE = 8             # database, key, element's key without its sort prefix
+    EFFECT_MOVE = 9             # database, key, database, key; overwrites the target
+    EFFECT_COPY = 10            # the same, but the source is kept
     EFFECT_FLUSH = 11           # database or ALL_DATABASES
     EFFECT_SWAP = 12            # database, database
     EFFECT_MESSAGE = 13         # kind, channel, text: told where it is applied, and changes nothing
@@ -40,6 +40,6 @@ cdef struct Change:
     Key second                  # key, element
     Key value
 
-# The next one. `c` is the one before it, or a UNIT at the beginning. `r.bad`: it is damaged, or of a kind that this build
-# does not know.
+# Decodes the next effect. `c` is the one before it, or an EFFECT_ATOMIC_WRITE at the beginning. `r.bad`: it is damaged,
+# or of a kind that this build does not know.
 cdef void take_change(Reader* r, Change* c) noexcept nogil

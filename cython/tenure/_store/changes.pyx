@@ -1,4 +1,4 @@
-"""See `changes.pxd`."""
+"""Decodes one effect of a log entry into a `Change`."""
 
 from tenure._store.codec cimport take_bytes, take_number
 from tenure._store.elements cimport TYPE_STREAM, TYPE_STRING, front_bytes

@@ -1,5 +1,5 @@
-"""Numbers and byte strings as they stand in effects, requests and dumps: a number takes as many bytes as it needs, 7 bits
-each, the lowest first; a string is its size and its bytes.
+"""The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
+first. A string is its size followed by its bytes.
 
 Writing appends to an array that has room (`room_for`); reading stops at the end of what it was given and says so,
 whatever the bytes are.
@@ -17,7 +17,7 @@ cdef enum:
 cdef struct Reader:
     const char* at
     const char* end
-    bint bad                    # something was not whole
+    bint bad                    # the input was truncated or malformed
 
 
 cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:

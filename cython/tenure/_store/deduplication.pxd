@@ -1,29 +1,29 @@
-"""Requests that may be made again when nobody knows what became of them, and are carried out once: rule 10 in
+"""Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
 docs/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 
 Each client has a *session*, a random number, and counts its requests. What the leader answers to one that changed
 something is kept in the state, in the same batch, and a repetition gets it from there, wherever it arrives.
 
-One that changed nothing leaves nothing, and is judged anew: a deletion of what came in between deletes it. So a client that
-repeats a request listens to the last attempt alone. Forwarders do (a late answer finds no slot), and so do clients that repeat
-on a new connection.
+A request that changed nothing leaves no record and is evaluated again: a repeated deletion removes a key that was created
+in between. So a client must use only the answer to its last attempt. Forwarders do (a late answer finds no slot), and so
+do clients that retry on a new connection.
 
-The requests of one connection have an order. A repetition that was judged anew after a later request of its connection took
-effect would see that: a pipeline's LRANGE would miss the list that its DEL has taken away. So such numbers name their
-connection (`number_in_line`), and then the repetition is refused. What the first sending answered is lost, and its outcome
-unknown. Numbers without a connection have no order among each other.
+The requests of one connection have an order. A repetition that was evaluated again after a later request of its
+connection took effect would see that: a pipeline's LRANGE would miss the list that its DEL has taken away. So such
+numbers name their connection (`number_in_line`), and then the repetition is refused. What the first sending answered is
+lost, and its outcome unknown. Numbers without a connection have no order among each other.
 
-Two processes may come to share a session, as copies of one: then both give the same number to different requests. The numbers
-of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second one is refused. To builds
-that do not look at it this is a number like any other.
+Two processes may come to share a session, as copies of one: then both give the same number to different requests. The
+numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second one is
+refused. To builds that do not check it this is a number like any other.
 
     request    language u8 = 3, session u64, then numbers (codec.pxd): number, below; a request in another language
     state      of the group's own database: key "once" and the session;
                a hash: number u64 (highest byte first) -> answer, `below` of the same request u64
 
-`below`: the session has the outcome of everything that it numbered lower, and what was kept of it goes. It never falls from one
-number to the next, so the last answer tells what is over: a copy that comes later still is refused. A session ends a day after
-the last answer that was kept; nobody repeats a request for longer than REPEATED_MS.
+`below` means that the session has the outcomes of all lower numbers, so their answers are dropped. It never decreases, so
+the last stored answer shows which requests are finished, and late copies of those are refused. A session expires a day
+after its last stored answer. Clients retry for at most REPEATED_MS.
 """
 
 from libc.stdint cimport UINT32_MAX, uint32_t, uint64_t
@@ -42,8 +42,10 @@ cdef enum:
     REPEATED_MS = 43200000      # after it may have been carried out, by a clock that counts while the machine is suspended
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
-    """The number of a request that stands in a line with others: those of one connection. A session has some 65,000 lines; two
-    connections that share one have more outcomes unknown, not wrong. No counter of a session without lines gets as far."""
+    """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000
+    lines. Connections that share one get more unknown outcomes, but no wrong ones. Plain counters never reach these
+    numbers.
+    """
     return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
 
 
@@ -52,7 +54,7 @@ cdef inline uint64_t number_for_client(uint64_t number, uint64_t digest) noexcep
 
 
 cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below) noexcept nogil:
-    """What stands in front of the request; how many bytes that is. There is room for all of it."""
+    """Write the header that precedes the request, and return its size. `into` must have room for it."""
     cdef Vec[char] out
     memset(&out, 0, sizeof(out))
     out.data = into

@@ -1,4 +1,4 @@
-"""See `deduplication.pxd`. Importing this module teaches the store the language."""
+"""Evaluates numbered requests at most once by storing their answers. Importing it registers the request language."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -26,7 +26,7 @@ cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
 cdef enum:
     SESSION_MS = 86400000       # of what was kept last
     RENEWED_MS = 3600000        # its end is put off when that is worth so much
-    DROPPED = 16                # answers at a time: more than come, and never many in one unit
+    DROPPED = 16                # old answers dropped per write: more than are added, but bounded
 
 
 cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
@@ -56,7 +56,7 @@ cdef bint keep_end(Store* s, Key key) noexcept nogil:
 
 
 cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer) noexcept nogil:
-    """As a part of the unit that gave it. What the session needs no more goes."""
+    """Store an answer in the atomic write that produced it, and drop answers that the session no longer needs."""
     cdef char order[8]
     cdef Key name, value
     cdef Element first
@@ -158,12 +158,12 @@ cdef inline Key session_key(Deduplication* o) noexcept nogil:
 
 
 cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
-    """By which all that wait with this request are found."""
+    """The id that all blocked copies of this request share."""
     return digest_bytes(<const char*>&o.number, sizeof(o.number), digest_bytes(o.name, sizeof(o.name), 0)) | 1
 
 
 cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer) noexcept nogil:
-    """What the request inside came to."""
+    """Finish the inner request with its result."""
     if code != EVALUATION_DONE or not store_changed(s):
         return code
     if not keep_answer(s, session_key(o), o.number, o.below, answer):
@@ -175,7 +175,7 @@ cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer) no
 
 
 cdef Key take_head(const char* request, uint32_t size, uint64_t* number, uint64_t* below) noexcept nogil:
-    """The request inside; empty: it is none."""
+    """Parse the header and return the inner request; empty if it is malformed."""
     cdef Reader r
     cdef Key inside
     inside.bytes = request

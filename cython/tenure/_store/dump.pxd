@@ -1,11 +1,12 @@
-"""A state as bytes, for snapshots, members that are behind, and the start.
+"""Dumps: the store's state as bytes, for snapshots, lagging members and restarts.
 
-A dump reads a state that it holds, on any one thread, while the writer goes on. A load builds one beside the writer, in a
-space of its own over the same addresses, and the writer takes it over in a few steps.
+A dump reads a held state on any one thread while the writer continues. A load builds a state concurrently, in its own
+space within the same address range, and the writer adopts it in a few steps.
 
     dump     "tenureDB", format u8 = 1, then numbers (codec.pxd): version, index, time
-             key*: database + 1, type, version of the key, instant at which it ends, key; a string: value
-                                                            a collection: count, then for each element its key and its value
+             key*: database + 1, type, version of the key, expiry, key; a string: value
+                                                            a collection: count, then for each element its key and its
+                                                            value
              0, digest of the state u64
 """
 
@@ -39,15 +40,15 @@ cdef struct Dump:
 cdef struct Load:
     Space* space                # of its own, over the same addresses
     Head head                   # ... and the state that is built there
-    Vec[char] waiting           # what is not whole yet
+    Vec[char] waiting           # buffered bytes of an incomplete record
     uint64_t version            # of the whole
     uint64_t index
     uint32_t database           # of the key at hand
     uint64_t birth              # ... the version that last changed it
     uint32_t type               # of the collection whose elements come
     Vec[char] key
-    int64_t end_ms              # ... which is set once they are there
-    uint64_t elements           # so many more
+    int64_t end_ms              # its expiry, which is set after the elements are loaded
+    uint64_t elements           # elements still to come
     uint8_t stage               # 0 head, 1 keys, 2 over
     bint bad
 
@@ -58,7 +59,7 @@ cdef void dump_free(Dump* d) noexcept nogil
 cdef Load* load_new(Versions* beside) noexcept nogil                # null without memory
 cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # DumpCode
 cdef int load_end(Load* load) noexcept nogil                           # whether all of it came and is sound
-# The writer, of a member that evaluates nothing: the state that was loaded is published. What was there before is a
-# chore. False: no memory, and nothing changed.
+# Publishes the loaded state. Only on the writer's thread, and not while evaluating. The old state is freed later. False:
+# no memory, and nothing changed.
 cdef bint load_adopt(Load* load, Versions* v) noexcept nogil
 cdef void load_free(Load* load) noexcept nogil                         # adopted or not

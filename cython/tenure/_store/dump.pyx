@@ -1,4 +1,4 @@
-"""Reading a held state out, and building one from what was read; see `dump.pxd`.
+"""Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
 
 A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
 in pieces that are cut anywhere: what is not whole yet waits for the next.

@@ -1,15 +1,14 @@
 """Effects: the changes that a group agrees on, with nothing left to decide.
 
-Each function here changes the head of a store and, while a leader evaluates, writes down what it did; a follower reads
-that and calls the same function. So the two cannot part. An effect that is impossible (a key that is not there) changes
-nothing and is not written.
+Each function here changes the store's head and, on a leader, records what it did. A follower reads the record and calls
+the same function, so the two cannot diverge. An impossible effect, such as dropping a missing key, changes nothing and is
+not recorded.
 
     entry      format u8 = 1, and ENTRY_TELLS if there are messages in it; effects until the end
-    effect     kind u8, then what its kind needs; the first is a UNIT
+    effect     kind u8, then what its kind needs; the first is an EFFECT_ATOMIC_WRITE
 
-A unit is what was evaluated as one: it counts the version up, and everything that it changes gets that version. Every
-function answers whether it could: False means that there is no room, and the head is as it was before the unit only after
-the caller has gone back (`versions_save`).
+An atomic write increments the version, and everything that it changes gets that version. Every function returns False if
+there is no room. The caller must then roll back (`versions_save`) to undo the rest of the atomic write.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -22,7 +21,7 @@ from tenure._store.versions cimport Versions
 cdef enum:
     ENTRY_FORMAT = 1
     ENTRY_TELLS = 0x40
-    NEVER = 0                   # instant at which a key ends that does not
+    NEVER = 0                   # the expiry of a key without a TTL
     WHOLE_UNIT = 1              # see Head.too_large
     MOST_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
 
@@ -33,25 +32,26 @@ cdef enum EffectCode:
 
 cdef struct Head:
     Versions* versions
-    Vec[char]* written          # null: nothing is written down
-    bint begun                  # the unit at hand has changed something
+    Vec[char]* written          # null: effects are not recorded
+    bint begun                  # the current atomic write has changed something
     int64_t now_ms              # ... at this instant of the group's time
     Vec[char] packed            # scratch
     BlockedRequests blocked     # told of every key that is changed while evaluating
-    uint32_t event_flags        # ... and so is everybody who wants to hear of it (keyspace_events.pxd); 0: nobody does
+    uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
     Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
-    # A unit gives no value more bytes than this: an effect that would do it answers False. What the log says is always done.
+    # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
+    # apply.
     uint64_t most_value
     uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_UNIT; 0: there is no room
     uint32_t kinds              # the highest kind of effect that every member knows; 0: those that all builds know
     # The element that was written last, in `written`: another one of its collection needs no key.
-    size_t element_end          # 0: there is none in this unit
+    size_t element_end          # 0: none in this atomic write
     size_t element_key          # where its key begins, with the size in front
     uint32_t element_database
     uint32_t element_type
 
 cdef inline int64_t end_of(const Item* item) noexcept nogil:
-    """When a key ends, in milliseconds; NEVER if it does not."""
+    """A key's expiry in milliseconds; NEVER if it has none."""
     return end_in_item(item)
 
 cdef int64_t end_in_item(const Item* item) noexcept nogil
@@ -59,27 +59,27 @@ cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key k
 
 cdef void head_release(Head* h) noexcept nogil
 
-# Whether a unit may give a value `size` bytes, where it has `before`: one that is too large already may stay so and shrink.
+# Whether a value of `before` bytes may become `size` bytes. One that is already too large may stay so, or shrink.
 cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil
 
 cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil
 cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil
 cdef bint set_end(Head* h, uint32_t database, Key key, int64_t end_ms) noexcept nogil
-# Of a string, which is made where there is none: `gone` bytes at `at` are replaced; zeros stand between its end and `at`.
+# Replaces `gone` bytes at `at` in a string, creating it if needed and padding it with zeros up to `at`.
 cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil
-# Puts an element into a collection, which is made where there is none. `element` has what stands in front; one with the
-# same key behind that goes.
+# Puts an element into a collection, creating that if needed. `element` includes its sort prefix, and replaces an element
+# with the same key after the prefix.
 cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
-# Takes one out, by its key without what stands in front. A collection that is empty then goes, but for streams.
+# Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
 cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
 cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint flush_database(Head* h, uint32_t database) noexcept nogil
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
 
-# From now on the date is the group's time and so much. Only once every member knows EFFECT_DATE.
+# Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
-# An offset as a number without a sign: small ones are short.
+# Encodes a signed offset as an unsigned number, so that small ones stay short.
 cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
     return <uint64_t>offset_ms << 1 ^ <uint64_t>(offset_ms >> 63)
 

@@ -1,4 +1,4 @@
-"""What each effect does to the head. See `effects.pxd`."""
+"""Applies each kind of effect to the store's head, and records it for the log during evaluation."""
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -45,7 +45,7 @@ cdef inline bint room_for(Head* h, uint64_t bytes) noexcept nogil:
 
 
 cdef void begin_atomic_write(Head* h) noexcept nogil:
-    """While evaluating, with the first change of a unit; while applying, where the entry says so."""
+    """Called at an atomic write's first change when evaluating, and where the entry marks one when applying."""
     h.begun = True
     h.element_end = 0
     h.versions.head.version += 1
@@ -73,7 +73,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
 
 
 cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
-    """Room in the store and in what is written down: from here on an effect cannot fail."""
+    """Reserve room in the store and in the entry, so that the effect cannot fail afterwards."""
     if not versions_ready(h.versions, bytes + 4096, steps) or not room_for(h, bytes):
         return False
     if not h.begun:
@@ -179,7 +179,7 @@ cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Ke
 
 
 cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
-    """Into its database, and into the tree of ends. `inside`: what was there before takes its elements along."""
+    """Insert an item into its database and the expiry tree. `inside`: also retire the old item's elements."""
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
     cdef Item* old = tree_put(v, &d.keys, BY_KEY, item)
@@ -207,7 +207,7 @@ cdef void remove_item(Head* h, uint32_t database, Key key, bint inside) noexcept
 
 
 cdef Item* moved_item(Versions* v, const Item* item, int64_t end_ms, Key key) noexcept nogil:
-    """The same value under another key, or with another end. A blob has one item more that refers to it."""
+    """Copy an item with another key or expiry. A blob value is shared."""
     cdef uint64_t front = swapped64(<uint64_t>end_ms)
     cdef Item* moved = item_new(v, <char*>&front, key, item.type, item.form, item_value(item), item.value_size)
     if item.form == FORM_BLOB:
@@ -326,7 +326,7 @@ cdef void put_collection(
     cdef uint64_t front = 0
     if old != NULL and is_fresh(v, old.birth) and old.form == form and old.value_size == size:
         d.digest -= digest_of_key(v.base, old)
-        memcpy(item_value(mine), value, size)       # nobody else has seen it
+        memcpy(item_value(mine), value, size)       # no other version has this item
         mine.birth = v.head.version
         d.digest += digest_of_key(v.base, mine)
         return

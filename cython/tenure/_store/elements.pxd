@@ -1,8 +1,8 @@
 """The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
 
-An element has a key, which may have 8 bytes in front that it is ordered by first (the score of a sorted set's member),
-and a value. What lists, hashes, sets, sorted sets and streams make of keys and values is theirs; here they are bytes in
-order. Any thread may read, of a state that is held; everything that is handed out points into it.
+An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
+member. Each data type gives them its own meaning; here they are ordered bytes. Any thread may read a held state, and all
+returned pointers point into it.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -21,7 +21,7 @@ cdef enum Type:
     TYPE_STREAM = 6
 
 cdef struct Element:
-    Key key                     # with what stands in front
+    Key key                     # including the sort prefix
     Key value
 
 cdef struct Walk:
@@ -42,14 +42,14 @@ cdef inline bint is_packed(const Item* item) noexcept nogil:
 cdef Key value_bytes(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_digest(const Item* item) noexcept nogil
-# By key, without what stands in front. False: not there.
+# Finds an element by its key without the sort prefix. False if there is none.
 cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil
-# The tree of a collection by keys without what stands in front; 0: it is packed.
+# The collection's tree that is ordered by keys without the sort prefix; 0 if it is packed.
 cdef uint32_t elements_tree(const Item* item) noexcept nogil
-# How many elements are below `key`, which has what stands in front.
+# How many elements are below `key`, which includes the sort prefix.
 cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil
 
-# In order. Seek: to the first element not below `key`, which has what stands in front (a part of it will do).
+# Ordered iteration. Seek goes to the first element not below `key`, which includes the sort prefix or a part of it.
 cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil

@@ -1,4 +1,4 @@
-"""One way to read packed collections and those in trees; see `elements.pxd`."""
+"""Reads collections through one interface, whether they are packed or stored in trees."""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy

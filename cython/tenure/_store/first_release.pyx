@@ -36,7 +36,7 @@ cdef class EarlierMachine(NativeMachine):
     # ---- reading
 
     def expiry(self, bytes key not None, *, now_ms: int | None = None) -> int | None:
-        """The date in milliseconds at which the key ends, 0 for never, None without the key."""
+        """The key's expiry date in milliseconds: 0 if it has none, None if the key does not exist."""
         found = self.held([key], now_ms)[0]
         return None if found is None else found[1]
 
@@ -49,7 +49,7 @@ cdef class EarlierMachine(NativeMachine):
         return self.get_many(keys, is_settled(basis, wall_ms), now_ms=wall_ms)
 
     def read_life(self, bytes key not None, int basis, *, wall_ms: int | None = None):
-        """As `read`: the milliseconds that are left of a key's life, -1 when it never ends, None without the key."""
+        """Like `read`, for the key's remaining TTL in milliseconds: -1 if it has none, None if the key does not exist."""
         if wall_ms is None:
             return self.life(key, is_settled(basis, wall_ms))
         end_ms = self.expiry(key, now_ms=wall_ms)
@@ -57,17 +57,19 @@ cdef class EarlierMachine(NativeMachine):
 
     def find_expired(
             self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10000) -> tuple[int, list[bytes]]:
-        """Some keys that have ended by then, and where to go on (0: that was all). The group removes them by itself."""
+        """Some keys that have expired by `now_ms`, and the next cursor (0: done). The group removes them
+        automatically.
+        """
         return self.ended(cursor, now_ms, min(limit, steps))
 
     @property
     def size(self) -> int:
-        """How many keys there are; those that have ended until they are removed."""
+        """The number of keys, including expired ones that are not removed yet."""
         return self.count()
 
     @property
     def expiring(self) -> int:
-        """How many of them have an end."""
+        """The number of keys with a TTL."""
         return self.ending()
 
     @property

@@ -1,7 +1,7 @@
-"""A committed state that stays readable while others follow. For Python: bytes in, bytes out; any thread that has the GIL.
+"""`Snapshot`: a committed state that Python can keep reading while the store moves on. Any thread that has the GIL.
 
-A key has ended here once its end has passed by the group's time as this state knows it, so the same state says the same for
-ever, on every member.
+Expiry is checked against the group's time as recorded in this state, so it gives the same answers for ever, on every
+member.
 """
 
 cimport cython
@@ -71,12 +71,12 @@ cdef class Snapshot:
 
     @property
     def version(self) -> int:
-        """How many units have made it."""
+        """The number of atomic writes that produced this state."""
         return self.root(0).version
 
     @property
     def time_ms(self) -> int:
-        """The group's time, as it knows it."""
+        """The group's time as recorded in this state."""
         return self.root(0).time_ms
 
     def is_settled(self, uint32_t database=0) -> bool:
@@ -103,7 +103,7 @@ cdef class Snapshot:
         return held_get(self.view, self.root(database), database, name)
 
     def count(self, bytes first not None, bytes end, uint32_t database=0) -> int:
-        """How many keys there are in first <= key < end (None: to the end), with those that have ended."""
+        """The number of keys with first <= key < end (None: no upper bound), including expired ones."""
         cdef const Root* root = self.root(database)
         cdef uint32_t tree = root.databases[database].keys
         cdef uint64_t before, behind

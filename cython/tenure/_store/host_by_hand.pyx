@@ -17,7 +17,7 @@ from tenure._core.vec cimport Vec
 cdef class HostByHand:
     """A group of one around a machine, driven by calls: requests are evaluated at once, and committed by `commit`.
 
-    A machine that is only lent goes on from the last entry that changed it, and belongs to nobody afterwards.
+    A borrowed machine continues from the last entry that changed it, and has no owner afterwards.
     """
     cdef StateMachine machine
     cdef NativeMachine lender
@@ -73,7 +73,7 @@ cdef class HostByHand:
             answer.release()
 
     def log(self) -> bool:
-        """What was evaluated since is an entry now; whether there is anything in it."""
+        """Turn the changes evaluated since the last call into an entry. Returns whether there were any."""
         cdef bint failed
         cdef Blob* entry = self.machine.evaluation.entry(self.machine.self, &failed)
         if entry == NULL:

@@ -1,4 +1,4 @@
-// The ring of `journal.pyx`: one thread writes, any number read beside it, and a reader that was overtaken notices. All words
+// The ring of `journal.pyx`: one thread writes, any number read concurrently, and a reader that was overtaken notices. All words
 // are atomic, so a read that overlaps a write gives wrong words, which are thrown away, and is no data race.
 #pragma once
 #include <atomic>
@@ -17,7 +17,7 @@ struct Journal {
     alignas(64) std::atomic<uint64_t> oldest;   // words since the beginning: what is behind it is there
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> version;              // of the state to which the records up to `newest` lead
-    std::atomic<uint32_t> readers;              // who want to be woken
+    std::atomic<uint32_t> readers;              // those that want to be woken
     Wakeup wakeup;
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;

@@ -1,10 +1,10 @@
-"""What was applied lately, for those who watch: the entries as they came, in a ring that forgets the oldest.
+"""The journal: a ring of recently applied entries, for watchers. It overwrites the oldest.
 
-    record     version before it, version behind it, size of the entry in bytes, the entry; in words of 8 bytes
+    record     version before it, version after it, size of the entry in bytes, the entry; in words of 8 bytes
 
-The thread that applies writes and never waits. Readers copy a record and look afterwards whether it was still there. Versions
-are the same on all members, so a reader that has followed one member up to a version goes on at another, or after a restart, as
-long as the ring reaches back to it.
+The applying thread writes and never waits. Readers copy a record and then check that it was not overwritten. Versions are
+the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
+enough.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -37,8 +37,8 @@ cdef struct Record:
 
 cdef enum JournalCode:
     JOURNAL_READ = 0
-    JOURNAL_END = 1             # nothing is behind this place yet
-    JOURNAL_GONE = 2            # what was there is forgotten
+    JOURNAL_END = 1             # no record at this position yet
+    JOURNAL_GONE = 2            # the record was overwritten
     JOURNAL_NO_MEMORY = 3
 
 cdef inline uint64_t journal_bytes() noexcept nogil:
@@ -53,7 +53,7 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; 
 # ---- the thread that applies
 
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
-# The state was replaced by another: nothing of before leads to it.
+# The state was replaced, so earlier records no longer lead to it.
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # ---- any thread

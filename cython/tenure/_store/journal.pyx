@@ -1,4 +1,4 @@
-"""See `journal.pxd`."""
+"""Implements the journal's ring: one writer appends applied entries, and readers copy them without locks."""
 
 from libc.string cimport memcpy
 from libcpp.atomic cimport (

@@ -1,4 +1,4 @@
-"""See `keyspace_events.pxd`."""
+"""Parses and stores the `notify-keyspace-events` setting, and emits keyspace events as message effects."""
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf

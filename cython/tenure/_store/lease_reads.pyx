@@ -1,7 +1,7 @@
 """`LeaseReads`: reads of keys by the lease, each as one compiled call. Any thread.
 
-Most reads find a valid lease, a key whose life no clock disputes, and arguments of the usual types. Those are answered here.
-Everything else goes the general way, which a subclass has in Python; both give the same answers and raise the same errors.
+Most reads find a valid lease, a key whose expiry is not in doubt, and arguments of the usual types. Those are answered
+here. All others take the general path, which a Python subclass implements. Both give the same answers and errors.
 
 Each call takes a fence of its own and only then pins a state:
 
@@ -36,7 +36,7 @@ cdef object UNDECIDED = Answer.UNDECIDED
 
 
 cdef bint is_usual(object timeout) noexcept:
-    """A lease makes nobody wait, so it need only be what the general way would take."""
+    """Whether the general path would accept this timeout. Its value is irrelevant, because a lease read never waits."""
     return timeout is None or type(timeout) is float or type(timeout) is int
 
 
@@ -75,8 +75,8 @@ cdef class ReaderCell:
 cdef class LeaseReads:
     """The base of `tenure.coordinator.KeyValue`, which has the general way.
 
-    What ends in `_now` gives UNDECIDED where only the general way knows: no lease covers this instant, clocks dispute whether a
-    key has ended, or an argument is of an unusual type or wrong.
+    The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease, a key's expiry
+    is in doubt, or an argument is unusual or invalid.
     """
     cdef ClosableFence fence        # with `view`, in the member's own process
     cdef View view
@@ -151,7 +151,7 @@ cdef class LeaseReads:
         cdef tuple wanted
         if view is None or (type(keys) is not list and type(keys) is not tuple):
             return UNDECIDED
-        wanted = tuple(keys)            # which nobody else changes
+        wanted = tuple(keys)            # a private copy
         for key in wanted:
             if not reads_key(key, &name):
                 return UNDECIDED

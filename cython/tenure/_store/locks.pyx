@@ -1,4 +1,4 @@
-"""See `locks.pxd`. Importing this module teaches the store the language."""
+"""Evaluates and encodes lock requests. Importing this module registers their request language."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
@@ -26,7 +26,7 @@ cdef struct Held:
 
 
 cdef inline Key note_of(const uint64_t* holder) noexcept nogil:
-    """By which the requests of a holder are found that wait."""
+    """The note that identifies a holder's blocked requests."""
     cdef Key note
     note.bytes = <const char*>holder
     note.size = sizeof(holder[0])
@@ -55,7 +55,7 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, uint64_t* tok
     cdef Held held
     cdef Key value
     held.holder = holder
-    held.token = token[0] = s.versions.head.version + (not s.head.begun)       # that of this unit
+    held.token = token[0] = s.versions.head.version + (not s.head.begun)       # the version of this atomic write
     value.bytes = <const char*>&held
     value.size = sizeof(held)
     return put_string(&s.head, OWN_DATABASE, key, end_ms, value)

@@ -28,10 +28,10 @@ cdef struct Language:
     bint (*beside)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
 
 
-# Removes some of what has ended at the time of the unit at hand, by effect. True: there is more, or no `room` for that.
+# Removes some keys that have expired by the current atomic write's time. True: there are more, or no `room`.
 cdef bint drop_ended(Store* store, bint* room) noexcept nogil
 
-# At import.
+# Registers a request language, at import.
 cdef int add_language(LanguageName name, const Language* language) except -1
 # For a language whose requests have others inside: as the functions of `Language`.
 cdef int evaluate_in(

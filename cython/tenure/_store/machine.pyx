@@ -1,8 +1,8 @@
-"""The functions that a host calls; see `machine.pxd`.
+"""`KeyValueMachine`: the store as a compiled state machine, with the functions that a host calls and reads for Python.
 
-A machine is made in Python and given to a host, whose loop thread alone changes the store from then on. Any thread may read
-beside it, after a fence: a read pins the newest committed state, looks, copies, and lets go. A small one keeps the GIL, which
-costs less than to give it away.
+A machine is created in Python and given to a host. From then on only the host's loop thread changes the store. Any thread
+may read concurrently after a fence: a read pins the newest committed state, copies what it needs, and unpins. A small
+read keeps the GIL, which is cheaper than releasing it.
 """
 
 cimport cython
@@ -44,7 +44,7 @@ from tenure._store.held_state import Snapshot
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    COLLECTED_KEYS = 200        # of one unit
+    COLLECTED_KEYS = 200        # expired keys removed per atomic write
     TIDIED = 2000               # nodes and items freed at a time
 
 cdef Language languages[LANGUAGES]
@@ -279,7 +279,7 @@ cdef void machine_refused(void* self) noexcept nogil:
     store_refused(<Store*>self)
 
 
-# ------------------------------------------------------------------------------------------------- what has ended
+# --------------------------------------------------------------------------------------------------------- expiry
 
 cdef Item* next_to_end(const Store* s, uint32_t database) noexcept nogil:
     cdef Cursor c
@@ -358,13 +358,13 @@ evaluation.tidy = machine_tidy
 cdef class KeyValueMachine(EarlierMachine):
     """The key-value store of one group.
 
-    Reads are of the newest committed state, on any thread, and linearizable after a fence. They judge by that state whether a
-    key has ended: it is there until its removal is applied, about a tenth of a second after its end, and never comes back. With
-    `settled=False` they answer `UNDECIDED` in that tenth of a second, when a clock alone says that the key has ended: a request
-    that looks at the key has the group settle it.
+    Reads see the newest committed state, work on any thread, and are linearizable after a fence. A key stays visible
+    until its removal is applied, about a tenth of a second after it expires, and never comes back. With `settled=False`,
+    reads return `UNDECIDED` during that interval, when only the clock says that the key has expired. A request that reads
+    the key then makes the group decide.
 
-    With `now_ms`, a date in milliseconds, what ends until then has ended, whatever the group's time is. `seed` changes nothing:
-    it was for the tables of the first release.
+    With `now_ms`, a date in milliseconds, expiry is checked against that date instead of the group's time. `seed` is
+    ignored; the first release used it for its hash tables.
     """
 
     def __cinit__(self, *, seed: tuple[int, int] | None = None):
@@ -491,7 +491,7 @@ cdef class KeyValueMachine(EarlierMachine):
         return Snapshot(self.view)
 
     def count(self, uint32_t database=0) -> int:
-        """How many keys there are; those that have ended until they are removed."""
+        """The number of keys, including expired ones that are not removed yet."""
         return self.view.count(database)
 
     @property
@@ -501,7 +501,7 @@ cdef class KeyValueMachine(EarlierMachine):
 
     @property
     def version(self) -> int:
-        """How many units have made the committed state; the same on all members that have applied the same entries."""
+        """The number of atomic writes in the committed state. Equal on all members that have applied the same entries."""
         return self.view.version
 
     @property
@@ -511,7 +511,7 @@ cdef class KeyValueMachine(EarlierMachine):
 
     @property
     def time_ms(self) -> int:
-        """The group's time, as of the committed state: what ends until then has ended."""
+        """The group's time as of the committed state. Keys whose expiry is not later have expired."""
         return view_root(<View>self.view).time_ms
 
     def date_ms(self) -> int:

@@ -1,9 +1,8 @@
-"""What lies in a space: items, nodes, blobs and roots, byte by byte. No logic beyond finding the parts of each.
+"""The memory layout of items, nodes, blobs and roots in a space, with accessors and no other logic.
 
-An *item* is a key with its value, written once and never changed after others may see it. Some keys have 8 bytes in front
-that only one of two trees orders by: a key of the store lies in the tree of keys without them, and in the tree of ends,
-by the instant at which it ends, with them; a member of a sorted set lies in a tree by member and in one by score. One
-item, two trees, no copy.
+An *item* is a key with its value, immutable once readers can see it. Some keys have an 8-byte sort prefix (`front`) that
+only one of two trees uses. A key with a TTL is in the key tree without the prefix, and in the expiry tree with it. A
+member of a sorted set is in one tree by member and in another by score. Both trees share the same item.
 
     item    birth u64, key_size u32, value_size u16, form u8, type u8, key (its first `front` bytes included), value
 
@@ -51,7 +50,7 @@ cdef struct Item:
     uint32_t key_size           # the 8 bytes in front of some included
     uint16_t value_size
     uint8_t form                # Form
-    uint8_t type                # what the value is to those who read it
+    uint8_t type                # the value's data type
 
 cdef struct Blob:
     uint32_t references         # items; the writer's thread alone counts
@@ -74,14 +73,14 @@ cdef struct Node:
 
 cdef struct Database:
     uint32_t keys               # tree BY_KEY; 0 = empty
-    uint32_t ends               # tree BY_FRONT of the keys that end
+    uint32_t ends               # tree BY_FRONT of the keys with a TTL
     uint64_t digest             # sum over the keys
 
 cdef struct Root:
     # A whole state.
-    uint64_t version            # units that made it
-    uint64_t index              # of the log: the entry that it stands behind
-    uint64_t time_ms            # the group's time never was and never will be told to be earlier
+    uint64_t version            # the number of atomic writes that produced it
+    uint64_t index              # the log entry that produced it
+    uint64_t time_ms            # a lower bound on the group's time from now on
     int64_t offset_ms           # the date, which is Unix time as the group sees it, minus the group's time
     Database databases[DATABASES]
 

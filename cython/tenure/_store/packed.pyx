@@ -1,4 +1,4 @@
-"""Reading and rewriting packed collections; see `packed.pxd`."""
+"""Reads and rewrites small collections that are packed into one value."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcmp, memcpy

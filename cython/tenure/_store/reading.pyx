@@ -1,4 +1,4 @@
-"""See `reading.pxd`.
+"""Looks up keys in a committed state, checks their expiry, and converts the results to Python objects.
 
 The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it saw
 under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation it starts again.
@@ -54,7 +54,7 @@ ctypedef object (*Lookup)(View view, Pin pin, Query* query, tuple keys)
 
 
 class Answer(enum.Enum):
-    """What a read comes to that is no value."""
+    """A read's result that is not a value."""
 
     UNDECIDED = "undecided"
 
@@ -176,7 +176,7 @@ cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Share
     if end_ms == 0:
         return EXPIRY_PENDING
     if end_ms <= <int64_t>root.time_ms:
-        return EXPIRY_PASSED       # nobody will ever judge by an earlier time
+        return EXPIRY_PASSED       # the group's time never goes back
     return EXPIRY_PENDING if clock == NULL or end_ms > group_time_ms(clock) else EXPIRY_UNDECIDED
 
 

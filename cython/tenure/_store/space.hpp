@@ -1,5 +1,5 @@
 // What Cython cannot say about the space: the reserved stretch of addresses, giving pages back, and telling AddressSanitizer
-// which blocks are nobody's. The logic is in `space.pyx`.
+// which blocks are free. The logic is in `space.pyx`.
 #pragma once
 #include <fcntl.h>
 #include <sched.h>

@@ -1,17 +1,16 @@
-"""The space: where everything that a store holds lies, and how room in it is taken and given back.
+"""The space: the memory region that holds all of a store's data, and its allocator.
 
-It is one reserved stretch of addresses. What refers to something in it holds a *place*, 32 bits that count units of 16 bytes
-from its beginning, never a pointer: half the size, and true in every process that maps it. Place 0 is nothing.
+It is one reserved address range. References into it are *places*, never pointers: 32-bit offsets in multiples of 16
+bytes. They take half the room, and are valid in every process that maps the space. Place 0 is null.
 
     address of a place p = base + 16 p
 
-Room is cut from slabs of 1 MiB, each for blocks of one size; a larger block takes slabs of its own. Memory is only what was
-written: a slab that is empty again goes back to the machine, by `space_tidy`: that takes a fifth of a millisecond for each.
-The code that gives a block back names its size again.
+Blocks come from slabs of 1 MiB, each for one block size; a larger block takes whole slabs. Only written pages use memory.
+`space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
 
-One thread takes and gives; another one that builds something beside it has lists of its own over the same addresses
-(`space_beside`) until both become one. `space_ready` is the only thing that can fail: after it said yes, as many bytes as
-it was asked for are there, in blocks of any size, so that a change that has begun always ends.
+One thread allocates and frees. A second thread can build concurrently with its own lists in the same range
+(`space_beside`) until the two are merged. Only `space_ready` can fail. After it succeeds, the requested bytes are
+available in blocks of any size, so a change that has begun always completes.
 """
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
@@ -80,14 +79,14 @@ cdef void space_free(Space* space) noexcept nogil       # with its last space th
 cdef void space_disown(Space* space) noexcept nogil
 # Another space of the same region, for one other thread; null without memory.
 cdef Space* space_beside(Space* space) noexcept nogil
-# What `other` has is `space`'s from now on; it is freed. Neither is used meanwhile.
+# Merges `other` into `space` and frees it. Neither may be in use.
 cdef void space_merge(Space* space, Space* other) noexcept nogil
 # Whether `bytes` more can certainly be taken, by blocks of at most `bytes` each.
 cdef bint space_ready(const Space* space, uint64_t bytes) noexcept nogil
-# A block of at least so many bytes; nobody else has it. Only after space_ready.
+# Allocates a block of at least `bytes`. Call space_ready first.
 cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
 cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 # Give memory of up to `limit` emptied slabs back to the machine; whether there are more.
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
-# What a block of so many bytes takes.
+# The memory that a block of `bytes` really takes.
 cdef uint64_t space_room(uint64_t bytes) noexcept nogil

@@ -1,4 +1,4 @@
-"""Blocks of one size share a slab. See `space.pxd`.
+"""The slab allocator of a space. Blocks of one size share a slab.
 
 Sizes grow by 16 up to 1 KiB, then by an eighth of a power of two up to 128 KiB. Of each size the slabs with room form a
 list; the first of them serves. A slab that becomes empty is given back unless it is the only one of its size with room:
@@ -181,7 +181,7 @@ cdef bint space_tidy(Space* s, uint32_t limit) noexcept nogil:
     cdef uint32_t number
     while s.emptied and limit:
         number = take_oldest_emptied(s)
-        # before anybody else may take it
+        # before another space can take it
         pages_give_back(r.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES, r.fd >= 0)
         r.lock.lock()
         memset(&r.slabs[number], 0, sizeof(Slab))

@@ -2,9 +2,9 @@
 
     committed ... sealed entries, in the log ... the entry that is being written ... head
 
-A member that follows applies entries. One that leads *evaluates* units against the head (`store_lead`), takes what they
-changed as an entry (`store_entry`), and when that entry comes back committed publishes the state that it already has.
-Whatever the log does not take, or another leader replaces, is forgotten.
+A follower applies entries. A leader *evaluates* atomic writes against the head (`store_lead`) and collects their effects
+as an entry (`store_entry`). When that entry is committed, it publishes the state that it already has. Changes that the
+log refuses, or that another leader overwrites, are forgotten.
 
 One thread changes a store. `term` 0: it does not evaluate.
 """
@@ -19,7 +19,7 @@ from tenure._store.space cimport Space
 from tenure._store.versions cimport Savepoint, Shared, Versions
 
 cdef struct Listener:
-    # Who wants to hear messages, on the thread that changes the store.
+    # A listener for messages, called on the thread that changes the store.
     void* self
     void (*tell)(void* self, uint32_t kind, Key channel, Key text) noexcept nogil      # as entries are applied
     uint64_t (*count)(void* self, uint32_t kind, Key channel) noexcept nogil    # how many will hear it, as far as is known
@@ -39,16 +39,16 @@ cdef struct Store:
     Space* space
     Versions* versions
     Head head
-    Vec[char] entry             # what the units of this pass have changed
+    Vec[char] entry             # the effects of this pass's atomic writes
     uint64_t max_bytes          # above it whatever would grow is refused before it is evaluated
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
-    size_t unit_at              # where the unit at hand begins in it
+    size_t unit_at              # where the current atomic write begins in it
     uint8_t paused_language     # of the request that goes on (machine.pyx); 0 = none does
     void* paused                # ... and how far it has come: that language's
     Deduplication dedup
     Vec[Listener] listeners
-    uint32_t holders            # a host, and readers beside it
+    uint32_t holders            # references: the host's and the readers'
     int64_t differs_ms          # since when, by the group's time, wall clocks have said another date; 0 = they do not
     # Statistics of what this member evaluated as a leader.
     uint64_t keys_found
@@ -70,10 +70,10 @@ cdef void store_release(Store* store) noexcept nogil               # any thread;
 cdef ApplyCode store_apply(Store* store, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil
 cdef uint64_t store_digest(const Store* store) noexcept nogil      # of everything applied so far
 
-# The group's time, by which a reader may find that a key has ended before the state says so. Any thread.
+# The group's time, by which a reader may find that a key has expired before the state says so. Any thread.
 cdef int64_t store_time_ms(const Store* store) noexcept nogil
 cdef int64_t group_time_ms(const Shared* shared) noexcept nogil    # the same in any process that maps the store
-# It is the lease clock and so much.
+# Sets the group's time to the lease clock plus `ahead_ns`.
 cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
 # The date at that instant: Unix time as the group sees it.
 cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
@@ -86,24 +86,24 @@ cdef void store_replaced(Store* store) noexcept nogil
 
 # ---- a leader
 
-# Everything that it inherited is applied: from now on it evaluates.
+# Begins evaluation. All inherited entries must be applied.
 cdef void store_lead(Store* store, uint64_t term, uint64_t applied) noexcept nogil
-# It leads no more, or hands over: the head is forgotten.
+# Ends evaluation when leadership is lost or handed over, and forgets the head.
 cdef void store_follow(Store* store) noexcept nogil
 # The voters' wall clocks say `wall_ms` at this instant of the group's time. When that has differed from the date for long
-# enough, the date is moved, by a unit of its own.
+# enough, the date is moved, by a separate atomic write.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
-# Before each unit, with the group's time. What the unit changes is written down together; `store_undo` takes all of it back.
+# Begins an atomic write at the group's time. Its changes are logged together, and `store_undo` reverts all of them.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
 cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
-# Whether the unit at hand has changed anything.
+# Whether the current atomic write has changed anything.
 cdef bint store_changed(const Store* store) noexcept nogil
-# A live key of the head, or null. One that has ended is removed on the way, by effect. False in `ok`: no room for that.
+# A live key of the head, or null. An expired key is removed by an effect; `ok` is False if there is no room for that.
 cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noexcept nogil
-# Removes a key that has ended, and says so. `key` may lie in it. False: there is no room.
+# Removes an expired key and emits its event. `key` may point into the item. False: there is no room.
 cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
 # What was changed since the last entry, for the log; null when that is nothing (`failed` False) or without memory.
 cdef Blob* store_entry(Store* store, bint* failed) noexcept nogil
-# The log took it under this index. / It did not: every unit since the last entry that it took is undone.
+# The log accepted the entry at this index. / It refused: all atomic writes since the last accepted entry are undone.
 cdef bint store_logged(Store* store, uint64_t index) noexcept nogil
 cdef void store_refused(Store* store) noexcept nogil

@@ -1,7 +1,7 @@
-"""Applying and evaluating over one tree; see `store.pxd`.
+"""Applies committed entries to a store, and evaluates atomic writes on the leader, over the same tree.
 
-The head's effects are written into `entry`. A unit begins with its first change (`Head.begun`), so that one which changes
-nothing is no unit.
+The head's effects are written into `entry`. An atomic write begins with its first change (`Head.begun`), so a request
+that changes nothing uses no version.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
@@ -183,7 +183,7 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
         tell(s, entry, size)
         return APPLIED
     if s.term != 0:
-        store_follow(s)         # somebody else's entry: this member does not lead, whatever it believes
+        store_follow(s)         # another leader's entry, so this member no longer leads
     code = effects_apply(&s.head, entry, size)
     if code != EFFECTS_DONE:
         return APPLY_FULL if code == EFFECTS_FULL else APPLY_UNKNOWN
@@ -231,7 +231,7 @@ cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept
 
 cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
-        return                  # the head was forgotten while the unit was paused
+        return                  # the head was forgotten while the request was paused
     versions_return(s.versions, to)
     s.entry.size = s.unit_at
     s.head.begun = False

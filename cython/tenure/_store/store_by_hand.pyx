@@ -1,5 +1,4 @@
-"""A store driven by hand: units, entries, applying, dumps. For tests, simulations and conversions of old directories, where a
-member's host is played by Python."""
+"""A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories."""
 
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -99,7 +98,7 @@ cdef class DumpByHand:
 
 @cython.final
 cdef class StoreByHand:
-    """One member's store. Changes are methods that answer None and raise StoreFull; each call of `unit` begins a new unit."""
+    """One member's store. Changing methods return None or raise StoreFull. Each call of `unit` begins an atomic write."""
     cdef Store* store
     cdef Savepoint savepoint
 
@@ -126,15 +125,15 @@ cdef class StoreByHand:
         self.store.head.kinds = kinds
 
     def unit(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
-        """What follows is decided and seen as one."""
+        """Begin an atomic write."""
         store_atomic_write(self.store, wall_ms, &self.savepoint if undoable else NULL)
 
     def undo(self) -> None:
-        """Give the unit at hand up; it was begun undoable."""
+        """Undo the current atomic write, which must have been begun as undoable."""
         store_undo(self.store, &self.savepoint)
 
     def changed(self) -> bool:
-        """Whether the unit at hand has changed anything."""
+        """Whether the current atomic write has changed anything."""
         return store_changed(self.store)
 
     cdef int check(self, bint done) except -1:
@@ -173,21 +172,21 @@ cdef class StoreByHand:
         self.check(swap_databases(&self.store.head, one, other))
 
     def date(self, int64_t offset_ms) -> None:
-        """The date is the group's time and so much."""
+        """Set the offset of the date from the group's time."""
         self.check(move_date(&self.store.head, offset_ms))
 
     def message(self, uint32_t kind, bytes channel not None, bytes text not None) -> None:
         self.check(put_message(&self.store.head, kind, key_of(channel), key_of(text)))
 
     def live(self, uint32_t database, bytes key not None) -> object:
-        """What a unit sees of a key: None once it has ended."""
+        """A key as evaluation sees it: None once it has expired."""
         cdef bint done
         cdef Item* item = store_key(self.store, database, key_of(key), &done)
         self.check(done)
         return None if item == NULL else shown(self.store.versions.base, item)
 
     def entry(self) -> bytes | None:
-        """What the units since the last entry have changed."""
+        """The effects since the last entry."""
         cdef bint failed
         cdef Blob* blob = store_entry(self.store, &failed)
         if blob == NULL:
@@ -208,7 +207,7 @@ cdef class StoreByHand:
     # ---- every member's
 
     def machine(self) -> KeyValueMachine:
-        """The same store as a host's machine has it: for reads beside this, or for a host, once this changes it no more."""
+        """The same store as a `KeyValueMachine`: for reading, or for a host once this object no longer changes it."""
         cdef KeyValueMachine machine = KeyValueMachine()
         machine.open(store_retain(self.store))
         return machine
@@ -228,7 +227,7 @@ cdef class StoreByHand:
         return dump
 
     def load(self, pieces) -> None:
-        """Become what was dumped elsewhere. ValueError: the bytes are no dump."""
+        """Load a dump. Raises ValueError if it is invalid."""
         cdef Load* load = load_new(self.store.versions)
         if load == NULL:
             raise MemoryError("no memory for a load")
@@ -259,7 +258,7 @@ cdef class StoreByHand:
         return found
 
     def head(self) -> dict:
-        """(database, key) -> (type, instant of its end, value or pairs), as units see it."""
+        """(database, key) -> (type, expiry, value or pairs), as evaluation sees it."""
         return self.all_of(&self.store.versions.head)
 
     def committed(self) -> dict:

@@ -1,4 +1,4 @@
-"""Transactions: what somebody has read of a committed state and wants to write, decided where the newest state is.
+"""Optimistic transactions: a client's reads from a committed state and its writes, validated on the leader.
 
     request    language u8 = 2, then numbers and strings (codec.pxd):
                database, version of the state that was read,
@@ -24,6 +24,6 @@ cdef enum TransactionAnswer:
     ANSWER_CHANGED = 1          # something that was read is not what it was
     ANSWER_FULL = 2             # there is no room
 
-# Takes a request's part from the version to the last range, and says how much of what was read is the same in a state, up to
-# the first thing that has `changed`. What has ended by the group's time, as that state knows it, is not there.
+# Parses a request's reads, from the version to the last range, and counts those that are unchanged in a state, up to the
+# first that has `changed`. Keys that have expired by that state's time count as absent.
 cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t database, Reader* r, bint* changed) noexcept nogil

@@ -27,7 +27,7 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------- what was read
 
 cdef void skip_what_is_old(Cursor* c, uint64_t version) noexcept nogil:
-    """Past everything below the highest node that nobody has changed behind `version`."""
+    """Skip the largest subtree that has not changed since `version`."""
     cdef int32_t i, old = 0
     while old < c.depth and c.nodes[old].birth > version:
         old += 1
@@ -226,7 +226,7 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
         version: of the state that was read.
         keys: whether each key that was read was there.
         ranges: (first, end or None, how many keys there were between them).
-        writes: (value, life in milliseconds or 0) by key, None where it goes.
+        writes: (value, TTL in milliseconds or 0) by key, None to delete it.
     """
     cdef list fields = [<int>LANGUAGE_TRANSACTION, database, version, len(keys)]
     cdef bytes key, first, end, value

@@ -1,8 +1,8 @@
 """An ordered map of byte strings whose older versions stay: a copy-on-write B+tree.
 
 A tree is the place of its root node; 0 is the empty tree. Reading needs the space's first address and a root that is held
-(`versions.pxd`), on any thread. Changing makes new nodes for the way from the root to the key, or changes those in place
-that nobody else has seen yet; it is the writer's alone, and never fails after `versions_ready`.
+(`versions.pxd`), on any thread. Changing makes new nodes for the path from the root to the key, or changes those in place
+that no other version shares; it is the writer's alone, and never fails after `versions_ready`.
 
 Order is that of the bytes, shorter first. Counts of every subtree give ranks in logarithmic time.
 """

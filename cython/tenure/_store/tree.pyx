@@ -77,7 +77,7 @@ cdef inline Key key_at(const char* base, const Node* n, int32_t i) noexcept nogi
 
 
 cdef inline int32_t lower_leaf(const uint32_t* heads, int32_t count, uint32_t head) noexcept nogil:
-    """How many are below; without a branch in the loop, which would be a coin's."""
+    """Count the heads below `head`. The loop has no branch, because it would be unpredictable."""
     cdef const uint32_t* at = heads
     cdef size_t left = <size_t>count, half
     if count <= 0:

@@ -1,19 +1,19 @@
-"""Versions: which states of a store exist, who looks at them, and when what they no longer need is given back.
+"""Versions: the states of a store that exist at once, their readers, and the reclamation of their memory.
 
-    head        the state that the writer makes: every unit counts `version` up by one
-    sealed      states behind entries of the log that are not committed yet; the head may go back to each of them
+    head        the state that the writer makes: every atomic write increments `version`
+    sealed      states after entries of the log that are not committed yet; the head may go back to each of them
     published   the newest committed state; readers see it, and nothing else
 
-    floor: what was born at or after it is known to nobody but the head, so it is changed in place and freed at once.
-           Everything older is copied, and what the copy replaces is buried: kept until no state that has it can be looked at.
+    floor: what was born at or after it belongs only to the head, so it is changed in place and freed at once.
+           Everything older is copied, and what the copy replaces is buried: kept until no state that has it can be read.
 
 A reader *pins*: it writes the newest version into a slot and then takes the published root; nothing that this root or a
 later one has is freed meanwhile. Pins are short. A reader that takes longer *holds* a root that it has pinned: then what
 was buried and belongs to it is kept with the newest hold that has it, and later releases free it or hand it down to the
 next older one (as file systems do with the blocks of snapshots). Only committed states are pinned and held.
 
-The numbers of versions are the same on all members; a leader that forgets its head uses them again, for other units.
-Nothing of the forgotten ones is left then: what they had made is freed before.
+Version numbers are the same on all members. A leader that forgets its head reuses them for other atomic writes, after
+freeing everything that the forgotten ones created.
 
 One thread writes. Pins and holds are any thread's.
 
@@ -86,7 +86,7 @@ cdef struct Versions:
     Vec[Hold*] holds            # by version, under the gate
     Vec[Hold*] seen             # the writer's copy
     Vec[Hold*] ended            # no longer among them, and what they kept is still to be handed down or freed
-    uint32_t changes            # of the holds, when the writer last looked
+    uint32_t changes            # the holds' change counter at the writer's last check
     Vec[Sealed] sealed          # from `sealed_from` on
     size_t sealed_from
     BlockQueue[uint64_t] buried
@@ -95,7 +95,7 @@ cdef struct Versions:
     uint64_t committed          # version of the published root
     uint64_t committed_buried   # its `buried_end`
     BlockQueue[Replaced] replaced
-    uint64_t passed             # no pin was below this version when the writer last looked, and so none ever will be
+    uint64_t passed             # no pin was below this version at the last check, so none ever will be
     uint64_t counted            # at the last commit: changes until then (`changes_made`)
     bint failed                 # memory ran out where it may not: the member must stop
     # Null unless other processes read the space. Called after each commit and before anything is freed: it returns the oldest
@@ -110,28 +110,28 @@ cdef struct Savepoint:
 
 
 cdef Versions* versions_new(Space* space) noexcept nogil       # an empty state, published; null without memory
-cdef void versions_free(Versions* v) noexcept nogil            # when nobody reads any more; the space stays
+cdef void versions_free(Versions* v) noexcept nogil            # once there are no readers; the space stays
 
 # ---- the writer
 
-# Whether a change of so many bytes, and of `steps` keys, can be made for certain.
+# Whether there is room for a change of `bytes` and `steps` keys. If so, the change cannot fail.
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
-# What the head no longer has. Of an item: the item alone, with `inside` also what its trees hold.
+# Retires what the head no longer uses. For an item, `inside` also retires the contents of its trees.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
 # From here on the head can return to what it is now.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil
-# The head stands behind the entry `index`. False without memory: nothing changed.
+# Seals the head as the state after entry `index`. False without memory: nothing changed.
 cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil
 # The sealed state of that index is committed: readers see it. False: none was sealed for it.
 cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil
-# Forgets everything behind `index`: sealed states and the head go back to it.
+# Rolls the sealed states and the head back to entry `index`.
 cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil
-# Frees up to `limit` nodes and items that nobody can look at any more. True when there is more.
+# Frees up to `limit` nodes and items that no reader can reach. True if there are more.
 cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
 # ---- readers, any thread
@@ -139,7 +139,7 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 # Pins the newest version in a free slot and returns its number. Load `published` afterwards, with seq_cst.
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
 cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil   # NO_VERSION or REVOKED if nothing is pinned
-# The published state, and in `slot` what versions_unpin wants. Its trees stay until then.
+# Pins and returns the published state. It stays readable until versions_unpin is called with `slot`.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil
 # Of a root that is pinned by the caller, or that the writer's own thread has just published. Null without memory.

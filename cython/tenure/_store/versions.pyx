@@ -1,4 +1,4 @@
-"""What is buried, who keeps it, and when it is freed. See `versions.pxd`.
+"""Frees the nodes and items of old versions once no reader needs them. `versions.pxd` defines the terms.
 
 Each node and item belongs to the newest state that has it; only when that state is replaced is it buried, by itself (what
 replaced it has its children now) or as a whole tree (nothing replaced it). So nothing is buried twice, and a tree is
@@ -78,7 +78,7 @@ cdef void chore_add(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare)
     chore.gone = gone
     chore.spare = spare
     if not v.chores.push(chore):
-        v.failed = True         # what it names is never freed, which harms nobody
+        v.failed = True         # the block leaks, which is harmless
 
 
 cdef void chore_inside(Versions* v, const Item* item, uint64_t gone, uint64_t spare) noexcept nogil:
@@ -397,7 +397,7 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     cdef Replaced replaced
     while v.sealed_from < v.sealed.size and v.sealed.data[v.sealed_from].record.index <= index:
         if record != NULL:
-            space_give(v.space, record, sizeof(Root))       # never shown to anybody
+            space_give(v.space, record, sizeof(Root))       # never published
         record = v.sealed.data[v.sealed_from].record
         v.committed_buried = v.sealed.data[v.sealed_from].buried_end
         v.sealed_from += 1
@@ -435,8 +435,8 @@ cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
             used = slots.used.load(memory_order_relaxed)       # relaxed: it only grows
             while used <= number and not slots.used.compare_exchange_weak(used, number + 1, memory_order_seq_cst):
                 pass
-            # seq_cst: the writer publishes, then looks at the slots; a reader takes a slot, then looks for the root. One
-            # of them sees the other. acquire would do for the version: an older one than the newest only keeps more.
+            # seq_cst: the writer publishes, then reads the slots; a reader takes a slot, then reads the root. One of them
+            # sees the other. acquire would do for the version: an older one than the newest only keeps more.
             if slots.readers[number].version.compare_exchange_strong(
                     nobody, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
                 return <int32_t>number
@@ -539,7 +539,7 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     do_all_above(v, 0)
     v.passed = NO_VERSION
     free_replaced(v, NO_VERSION)
-    # relaxed: nobody reads any more
+    # relaxed: there are no readers left
     space_give(v.space, space_at(v.base, v.shared.published.load(memory_order_relaxed)), sizeof(Root))
     space_give(v.space, v.shared, sizeof(Shared))
 

@@ -1,9 +1,9 @@
-"""Follows the changes of keys, for Python: every change of a string once, in the order in which they happened.
+"""Watches keys for Python: reports every change of a string once, in order.
 
-A place is (version, number): which batch, and which of its changes. A watcher that goes on behind a place misses nothing and
-sees nothing twice, on whichever member. Most changes are in the journal with their value. What only says how a value changed
-(an append, a renaming, another life) is looked up in the newest state; if it is not there any more the key has changed again
-since, and that change is told instead.
+A cursor is (version, number): an atomic write and one of its changes. A watcher that resumes after a cursor, on any
+member, misses nothing and sees nothing twice. Most changes are in the journal with their value. For the others (an
+append, a rename, a new TTL), the value comes from the newest state. If the key has changed again since, that later change
+is reported instead.
 """
 
 cimport cython
@@ -131,12 +131,12 @@ cdef void watch_release(Watch* w) noexcept nogil:
 
 
 class Forgotten(Exception):
-    """What follows the place is not known here any more: read anew."""
+    """The changes after the cursor are no longer kept. Read the current state again."""
 
 
 @cython.final
 cdef class Watcher:
-    """Changes of first <= key < end (None: to the end) in one database, behind a place. One thread at a time."""
+    """Watches first <= key < end (None: no upper bound) in one database, after a cursor. One thread at a time."""
     cdef View view
     cdef tuple bounds           # `watch` points into them
     cdef Watch watch

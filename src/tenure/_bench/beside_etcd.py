@@ -1,7 +1,7 @@
-"""What a service asks of such a store, beside three members of etcd: reads, writes, transactions, watches.
+"""Compares reads, writes, transactions and watches with a three-member etcd cluster.
 
-Both stand on the same disk, answer linearizably and have each write on the disks of a quorum. Clients written in C load
-them: etcd by `wrk` over the JSON gateway of its v3 API, ours by `redis-benchmark`. Who watches is a service in Python:
+Both use the same disk, answer linearizably and have each write on the disks of a quorum. Clients written in C load
+them: etcd by `wrk` over the JSON gateway of its v3 API, ours by `redis-benchmark`. The watcher is a service in Python:
 ours has a member inside, etcd's is asked over HTTP.
 """
 
@@ -58,7 +58,7 @@ function post(path, body) return wrk.format("POST", "/v3/" .. path, {["Content-T
 """
 RANGE = """request = function() return post("kv/range", '{"key":"' .. key() .. '"}') end"""
 PUT = """request = function() return post("kv/put", '{"key":"' .. key() .. '","value":"' .. value .. '"}') end"""
-# If nobody has changed it, change it: whether it fails or not, it is a transaction.
+# A compare-and-set, which counts as a transaction whether or not it succeeds.
 TXN = """
 request = function()
   local one = key()

@@ -1,4 +1,4 @@
-"""What encryption costs: members that share a secret beside members without one, on the same cores in turn."""
+"""Measures the cost of encryption: members with and without a secret, in turn on the same cores."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def compare(
         payload_bytes: the size of a written value.
         rounds: how often either has its turn; each turn of writes takes `seconds`.
         reads: quorum rounds a turn.
-        callers: who write at once.
+        callers: how many callers write at once.
         seconds: of writes in each turn.
     """
     place = placement.together(placement.own_cores(), 3)

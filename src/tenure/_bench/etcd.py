@@ -1,4 +1,4 @@
-"""Durable writes through a live leader's front end beside three members of etcd, each over its own protocol, in turn.
+"""Compares durable writes with a three-member etcd cluster, each over its own protocol, in turn.
 
 Both clusters stand on the same machine and the same disk, sync every write on a quorum before they answer, and are
 asked by a client written in C with as many connections: etcd by `wrk` over its keys API of HTTP, the cheapest way in

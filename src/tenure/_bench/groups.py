@@ -1,4 +1,4 @@
-"""Many groups on the same three hosts: what they get through together, and what they cost when nobody asks anything."""
+"""Measures many groups on the same three hosts: their total throughput, and their cost when idle."""
 
 from __future__ import annotations
 

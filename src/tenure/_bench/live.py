@@ -69,11 +69,11 @@ class LiveMember:
         return all(one.state is State.LEADER and one.try_lease_read() is not None for one in self.engine.groups)
 
     def leader(self) -> int | None:
-        """Who leads, as far as this member knows."""
+        """The leader's id, as far as this member knows."""
         return self.engine.leader
 
     def hand_over(self, target: int) -> int:
-        """Give leadership to `target`; returns who leads afterwards."""
+        """Transfer leadership to `target`. Returns the new leader's id."""
         return self.engine.transfer_leadership(target)
 
     def cpu_ns(self) -> int:

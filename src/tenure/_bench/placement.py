@@ -48,7 +48,7 @@ def apart(cores: Sequence[int], members: int) -> Placement:
 
 
 def together(cores: Sequence[int], members: int) -> Placement:
-    """Everybody on one core: no core is ever woken, and what is measured is work and switches."""
+    """All members on one core: no core is ever woken, so only work and context switches are measured."""
     return Placement("one core", (frozenset(cores[:1]),) * members)
 
 

@@ -1,4 +1,4 @@
-"""The Redis front end of a live leader beside a stand-alone Redis or Valkey server, asked by the same client in turn.
+"""Compares a leader's Redis front end with a stand-alone Redis or Valkey server, using the same client in turn.
 
 Everything here is optional: without a server, or without `redis-benchmark` (or `valkey-benchmark`), `missing` says what
 is not there and nothing is measured.

@@ -1,4 +1,4 @@
-"""Redis's types at a live leader beside a stand-alone server: reads, scripts, writes, a queue, and what elements take.
+"""Compares Redis's data types with a stand-alone server: reads, scripts, writes, a queue, and memory per element.
 
 Reads are compared with the other server, which keeps everything in memory; writes, which are durable on two disks here,
 with this leader's own SET.

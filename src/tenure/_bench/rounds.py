@@ -106,7 +106,7 @@ def measure_rounds(
         if turn >= 2 and time.monotonic() > end:
             break
         first = turn % len(series)
-        one_turn([*indexes[first:], *indexes[:first]], keep=True)  # nobody always follows the same neighbour
+        one_turn([*indexes[first:], *indexes[:first]], keep=True)  # vary the order between turns
         step()
     for processes in (live.processes, bare.processes):
         placement.anywhere(cores, 3).apply(processes)

@@ -193,7 +193,7 @@ def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 
 def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """What stands on several keys, beside a write of one: all from Python, one caller."""
+    """Compare operations on several keys with a write of one key, from one Python caller."""
     found: dict[str, array[int]] = live.on_leader("services", effort.writes)
     write = summarize(found["write"])
     for name, kind in (("transaction over one key", "transaction"), ("a change until its watcher has it", "told")):
@@ -211,7 +211,7 @@ def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 
 def measure_idle(live: LiveCluster, effort: Effort) -> Finding:
-    """The processor time of three members that nobody asks anything."""
+    """Measure the processor time of three idle members."""
     time.sleep(min(0.5, effort.idle_s))
     begin, before = time.monotonic_ns(), live.on_all("cpu_ns")
     time.sleep(effort.idle_s)

@@ -93,7 +93,7 @@ class Rounds:
 
 
 def in_turns(rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callable[[], T]) -> Iterator[tuple[T, T]]:
-    """(ours, theirs) of up to `rounds` turns, the first whatever the limit. Who came second begins the next turn."""
+    """Yield (ours, theirs) for up to `rounds` turns, and at least one. The two alternate in going first."""
     end = time.monotonic() + limit_s
     for turn in range(rounds):
         if turn and time.monotonic() > end:

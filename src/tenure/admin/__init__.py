@@ -1,4 +1,4 @@
-"""What operators and tools may ask a member: a small HTTP endpoint that tells how it does and carries out changes."""
+"""A member's admin endpoint: a small HTTP server that reports its status and accepts changes from operators."""
 
 from tenure.admin.client import AdminClient, ask_status
 from tenure.admin.control import MemberControl

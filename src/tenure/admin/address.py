@@ -1,4 +1,4 @@
-"""Addresses as people write them."""
+"""Parses "host:port" addresses."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ def split_address(address: str) -> tuple[str, int]:
     """The host and the port of "host:port"; an IPv6 address stands in brackets.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the address is invalid.
     """
     host, colon, port = address.rpartition(":")
     # An address goes into headers and lines of text: nothing in it may end one.

@@ -1,4 +1,4 @@
-"""Asking a running member, from a program: its status, its members, and what changes them."""
+"""A client for the admin endpoint, for reading a member's status and changing the membership."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None
     """The status of the member whose admin endpoint listens on `address`.
 
     Raises:
-        ConnectionError: nobody listens there.
+        ConnectionError: the connection failed.
         Timeout: no answer came in time.
-        ProtocolError: what answered is no member of ours.
+        ProtocolError: the server is not a tenure member.
     """
     status, answer = exchange(address, "GET", "/status", timeout=timeout, tls=tls)
     if status != 200:
@@ -60,10 +60,10 @@ def exchange(
     """One request and the JSON object that answers it, whatever its status; by HTTPS with `tls`.
 
     Raises:
-        ConnectionError: nobody listens there, or the connection broke before the request had left.
+        ConnectionError: the connection failed or broke before the request had left.
         Timeout: no answer came in time, to a request that changes nothing.
-        OutcomeUnknown: no answer, or none that tells, to one that may have changed something.
-        ProtocolError: what answered is no member of ours.
+        OutcomeUnknown: no usable answer to a request that may have changed something.
+        ProtocolError: the server is not a tenure member.
     """
     connection = connection_to(address, timeout, tls)
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
@@ -123,8 +123,8 @@ class AdminClient:
         """What is known at `path`, by the first member that answers.
 
         Raises:
-            ConnectionError: nobody listens at any of the addresses.
-            TenureError: what the member says, or its kinds as of `exchange`.
+            ConnectionError: none of the addresses can be reached.
+            TenureError: the member's error, or one raised by `exchange`.
         """
         return self._ask("GET", path, None, timeout)
 
@@ -133,12 +133,12 @@ class AdminClient:
     ) -> dict[str, Any]:
         """Have something done by the leader, or by the member asked where it can do it.
 
-        A refusal that may pass is repeated until `timeout`; so is the search for somebody who listens. What may have
-        happened is never repeated.
+        Temporary refusals and failed connections are retried until `timeout`. A request that may have taken effect is
+        never retried.
 
         Raises:
-            ConnectionError: nobody listens at any of the addresses.
-            TenureError: what the member says, or its kinds as of `exchange`.
+            ConnectionError: none of the addresses can be reached.
+            TenureError: the member's error, or one raised by `exchange`.
         """
         deadline = time.monotonic() + timeout
         while True:

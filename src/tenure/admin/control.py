@@ -42,7 +42,7 @@ class MemberControl:
         """Control `engine`.
 
         Args:
-            engine: the member. One that is no `Members` can tell who its members are, and no more.
+            engine: the member. Unless it is a `Members`, its membership is read-only.
             admins: admin addresses of members, by id, as far as the settings know them.
             places: the same by the address that other members dial: there a member that lost its disk comes back, by
                 another id.
@@ -59,7 +59,7 @@ class MemberControl:
         self._slots = threading.BoundedSemaphore(AT_A_TIME)
 
     def members(self) -> dict[str, Any]:
-        """Who belongs to the group, as this member knows it."""
+        """Return the membership as this member knows it."""
         return {
             "asked": self._engine.member_id,
             "leader": self._engine.leader,
@@ -67,7 +67,7 @@ class MemberControl:
         }
 
     def cluster(self) -> dict[str, Any]:
-        """What a host that joins must know, and who belongs to the group."""
+        """Return the invitation for a joining host, with the membership."""
         return {**self._cluster(), "membership": self.members()}
 
     def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
@@ -87,7 +87,7 @@ class MemberControl:
         return wire.membership_json(made, self.admins)
 
     def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Hand leadership over; returns who leads afterwards."""
+        """Transfer leadership, and report the new leader."""
         wire.fields(request, "target", "timeout_s")
         target, timeout = wire.target_of(request), wire.timeout_of(request)
         if target is not None and target == self._engine.member_id == self._engine.leader:
@@ -121,7 +121,7 @@ class MemberControl:
         return known
 
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
-        """Who leads, as far as this member knows, and the leader's admin address."""
+        """Return the presumed leader and its admin address."""
         leader = error.leader or self._engine.leader
         if leader is None or leader == self._engine.member_id:
             return None, None

@@ -1,7 +1,7 @@
 """`GroupView`: the reports of all members, gathered by one of them for its page.
 
-Other members are asked for /status only while somebody looks. Each has at most one request under way, whose answer all
-viewers share, and a member that hangs delays the page by less than a second.
+Other members are asked for /status only while the page is open. Each has at most one request under way, whose answer
+all viewers share, and a member that hangs delays the page by less than a second.
 """
 
 from __future__ import annotations

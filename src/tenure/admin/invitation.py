@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = ["NOT_SHARED", "invitation_of"]
 
-# What concerns one machine alone, and what every operator has to say anew.
+# Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", *CREDENTIAL_FILES})
 
 

@@ -89,7 +89,7 @@ REDIS = {
 
 
 class MemberReport:
-    """Says what a member is and how it does. Any thread."""
+    """Reports a member's identity and status. Any thread."""
 
     def __init__(
         self,
@@ -166,12 +166,12 @@ class MemberReport:
         return found
 
     def peers(self) -> list[dict[str, Any]]:
-        """How this member gets on with each of the others; nothing where the engine does not tell."""
+        """The state of the connection to each peer; empty if the engine does not report it."""
         ask: Callable[[], Sequence[PeerInfo]] = getattr(self.coordinator.engine, "peers", tuple)
         return [dataclasses.asdict(one) | {"for_s": round(one.for_s, 3)} for one in ask()]
 
     def unreachable(self) -> dict[str, str]:
-        """Where others are looked for in vain and why, by id."""
+        """The address and the reason for each unreachable peer, by id."""
         try:
             return {str(one["id"]): f"{one['address']}: {one['trouble']}" for one in self.peers() if one["trouble"]}
         except TenureError:
@@ -182,7 +182,7 @@ class MemberReport:
         return healthy(self.coordinator.engine)
 
     def notices(self) -> list[dict[str, Any]]:
-        """What stands in this member's way; nothing of one that is closed."""
+        """This member's current notices; none once it is closed."""
         try:
             return notices_json(self.coordinator.engine.status().notices)
         except TenureError:

@@ -1,7 +1,7 @@
 """`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, what may be asked of a member.
 
 It runs in Python threads of the member's process and touches nothing but a `MemberReport` and a `MemberControl`, so it
-can be slow without anybody noticing. A bounded number of requests is served at a time, each within a bounded time;
+can be slow without affecting the group. A bounded number of requests is served at a time, each within a bounded time;
 others wait in the listen queue. A connection that has not sent a request yet gives way to later ones, so idle
 connections delay no request.
 
@@ -191,7 +191,7 @@ class BoundedServer(ThreadingHTTPServer):
             time.sleep(0.001)
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Wait for a free slot; every request gives its own back within its time limit. Who stops waits for nobody."""
+        """Wait for a free slot, unless the server is stopping. Every request frees its slot within its time limit."""
         while not self._slots.acquire(timeout=0 if self._silent else POLL_S):
             self.make_room()
             if self.closing:
@@ -262,7 +262,7 @@ def hang_up(request: socket.socket) -> None:
 
 
 def speaks_tls(request: ssl.SSLSocket) -> bool:
-    """Whether TLS is there now; who speaks plain HTTP is told so in the clear."""
+    """Whether TLS is established. A client that speaks plain HTTP gets a plaintext refusal."""
     plain = socket.socket(fileno=os.dup(request.fileno()))
     with plain, contextlib.suppress(OSError):
         plain.settimeout(REQUEST_S)
@@ -286,7 +286,7 @@ class AdminHandler(BaseHTTPRequestHandler):
     sys_version = ""
 
     def parse_request(self) -> bool:
-        """As the parent's; from here on nobody is sent away for others."""
+        """Parse the request. From here on, the connection is not closed to make room for others."""
         parsed = super().parse_request()
         self.server.heard(self.request)
         return parsed
@@ -448,5 +448,5 @@ class AdminHandler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 - the parent's name
-        """Requests are logged for who asks for it."""
+        """Log requests at debug level."""
         logger.debug(format, *args)

@@ -1,4 +1,4 @@
-"""`serve`: the admin endpoint of a member that lives in somebody's program, as `tenure serve` has it."""
+"""`serve`: gives a member that is embedded in a program the same admin endpoint as `tenure serve`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def serve(
         admins: the admin addresses of the other members by id, so that the page can show their numbers too.
 
     Raises:
-        InvalidArgument: the address makes no sense, or strangers would reach what is not protected from them.
+        InvalidArgument: the address is invalid, or other machines can reach it and credentials are missing.
         AddressUnavailable: it cannot be listened on.
     """
     engine: object = store.engine

@@ -1,4 +1,4 @@
-"""What goes over the admin endpoint's wire: requests checked field by field, answers, and errors by their codes.
+"""The admin endpoint's messages: request validation, answers, and errors by their codes.
 
 Everything here is a pure function. A request is a JSON object whose fields are all known; the error that a bad one
 raises says which field is wrong. An error travels as
@@ -157,7 +157,7 @@ def parse_body(body: bytes) -> dict[str, Any]:
 
 
 def fields(request: Mapping[str, Any], *known: str) -> None:
-    """Refuse a request that has fields which nobody knows."""
+    """Refuse a request with unknown fields."""
     unknown = sorted(set(request) - set(known))
     if unknown:
         raise InvalidArgument(f"unknown fields: {', '.join(unknown)}", field=unknown[0])
@@ -182,12 +182,12 @@ def id_of(request: Mapping[str, Any], field: str) -> int:
 
 
 def target_of(request: Mapping[str, Any]) -> int | None:
-    """Who is to lead; None leaves the choice to the leader."""
+    """The target of a leadership transfer; None leaves the choice to the leader."""
     return None if request.get("target") is None else id_of(request, "target")
 
 
 def address_of(request: Mapping[str, Any], field: str) -> str:
-    """A "host:port" that somebody can connect to."""
+    """A "host:port" that can be dialled."""
     found = request.get(field)
     try:
         if not isinstance(found, str) or len(found) > 300 or split_address(found)[1] == 0:

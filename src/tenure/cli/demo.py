@@ -1,4 +1,4 @@
-"""`tenure demo`: a cluster of three members on this machine, at work, before one's eyes.
+"""`tenure demo`: runs a cluster of three members on this machine and shows it at work.
 
 Three processes of `tenure serve`, each with its own directory and log, agree by Raft; the leader makes a small mixed
 load on itself, so that latencies are measured where a server would meet them. With `--fail-leader` the leader is

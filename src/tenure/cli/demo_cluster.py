@@ -1,8 +1,8 @@
-"""Three members as three processes, and what they say of themselves: the stage of `tenure demo`.
+"""Starts and polls the three member processes of `tenure demo`.
 
 `DemoCluster` owns the processes and their directories; `Watch` asks every member's admin endpoint ten times a second,
-each from a thread of its own, so that one which does not answer keeps nobody waiting. All instants are of the lease
-clock, which all processes of one machine share.
+each from a thread of its own, so that one which does not answer does not delay the others. All instants are of the
+lease clock, which all processes of one machine share.
 """
 
 from __future__ import annotations
@@ -181,7 +181,7 @@ class DemoCluster:
             self._signal(member, signal.SIGUSR1)
 
     def unexpected_end(self) -> Member | None:
-        """A member whose process ended although nobody asked for it."""
+        """A member whose process ended unexpectedly."""
         for member in self.members.values():
             if member.process is not None and member.process.poll() is not None:
                 return member

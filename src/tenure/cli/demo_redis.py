@@ -1,4 +1,4 @@
-"""`RedisClients`: a Redis client beside the cluster, which asks one member after the other and judges the answers.
+"""`RedisClients`: the demo's Redis load, which asks each member in turn and checks the answers.
 
 It adds to a counter and reads it back, at the leader and at followers alike, as any client would. The counter never
 shrinks, at any member: a reply below what an earlier reply has shown is a stale read. A member that does not answer

@@ -367,7 +367,7 @@ def failover_panel(failover: Failover) -> Panel:
 
 
 def ruler(failover: Failover, width: int = 60) -> Text:
-    """Who may read from memory, over time: the two bars never stand above one another."""
+    """The members' leases over time. The two bars never overlap."""
     end_ns = max(3_000 * MS, (failover.first_lease_read_ns or now_ns()) - failover.stopped_ns + 500 * MS)
     shown_ns = min(end_ns, now_ns() - failover.stopped_ns)
 

@@ -1,9 +1,10 @@
-"""`tenure status ADDRESS...`: ask running members how they are.
+"""`tenure status ADDRESS...`: shows the state of running members.
 
-One address is enough: a member tells where the others' admin endpoints are, as far as it knows. Below the table stands
-what waits or is refused, by whom that is said, and what can be done about it. With `--wait` it asks again until the
-cluster is whole: every member answers, one of them leads, and all have applied what was committed when that was first
-so. Exit codes: 0 every member answered and one of them leads (with `--wait`: the cluster is whole), 1 otherwise.
+One address is enough, because each member reports the admin addresses that it knows. Notices and their remedies follow
+the table. `--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was
+committed at that point.
+
+Exit codes: 0 every member answered and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ def is_led(reports: dict[str, dict[str, Any]]) -> bool:
 def wait_until_whole(
     addresses: Sequence[str], timeout: float, deadline: float, tls: ssl.SSLContext | None = None
 ) -> tuple[dict[str, dict[str, Any]], bool]:
-    """Ask until the cluster is whole, or the deadline is over; the last reports, and whether it is."""
+    """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
     wanted: int | None = None
     while True:
         reports = ask_all(addresses, timeout, tls)
@@ -181,7 +182,7 @@ STYLES = {"leader": "bold green", "follower": "cyan", "candidate": "yellow", "pr
 
 
 def milliseconds(duration_ns: int) -> str:
-    """A lease's rest; "-" for none."""
+    """Format the time left on a lease; "-" for none."""
     return f"{duration_ns / 1e6:.0f} ms" if duration_ns > 0 else "-"
 
 

@@ -1,4 +1,4 @@
-"""Coordinators: what an application talks to. A `Coordinator` stands before the engine of one group."""
+"""The application-facing API: stores, transactions, locks and watches. A `Coordinator` wraps one group's engine."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ MODULE_OF = {
 
 
 def __getattr__(name: str) -> Any:
-    """The compiled store is loaded with the first use of what needs it."""
+    """Import the names that need compiled code lazily, on first use."""
     if name in MODULE_OF:
         return getattr(import_module(f"tenure.coordinator.{MODULE_OF[name]}"), name)
     if name == "KeyValueMachine":

@@ -1,8 +1,7 @@
 """What an adapter written in Python needs from the store: ordered keys and values, read and changed by functions.
 
-A function is handed one instant of the state and reads local memory, so it never waits and never sees half a change.
-An implementation of `Space` runs it where the state is, as often as it takes: a function has no effects but its return
-value and what it writes through its `Writer`.
+A function receives one state and reads local memory, so it never waits and never sees half a change. A `Space` may run
+it several times, so it must have no effects except its result and what it writes through its `Writer`.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ class Writer(Reader, Protocol):
     """One instant of the state and what was written since, which its own reads see."""
 
     def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
-        """Give `key` this value, for `ttl_ms` milliseconds where the space `expires`; 0: for ever."""
+        """Set `key`, with a TTL of `ttl_ms` milliseconds if the space `expires`; 0: no TTL."""
         ...
 
     def delete(self, key: bytes) -> None:
@@ -55,7 +54,7 @@ class Space(Protocol):
 
     @property
     def leads(self) -> bool:
-        """Whether this member leads, as far as it knows: it does what one of them must do."""
+        """Whether this member believes that it leads, and so should do the group's background work."""
         ...
 
     def instant(self, *, consistent: bool = True) -> Reader | None:
@@ -63,7 +62,7 @@ class Space(Protocol):
         ...
 
     async def read(self, function: Callable[[Reader], T], *, consistent: bool = True) -> T:
-        """What `function` says of the newest state, or of a recent one if not `consistent`.
+        """Run `function` on the newest state, or on a recent one if not `consistent`, and return its result.
 
         Raises:
             TenureError: the state cannot be read now; or whatever `function` raises.
@@ -71,7 +70,7 @@ class Space(Protocol):
         ...
 
     async def write(self, function: Callable[[Writer], T]) -> T:
-        """Carry out `function` as if nothing else happened at that instant, and return what it returned.
+        """Run `function` as a transaction, and return its result.
 
         It may be called again after a conflict. What it raises is an answer like its return value, true of one instant;
         then nothing is written.
@@ -89,7 +88,7 @@ class StoreSpace:
     Keys that begin with a zero byte are the store's own in `OWN`; adapters stay apart by how their keys begin.
 
     Attributes:
-        expires: whether what is put can end by itself. Spaces without this attribute need not know `ttl_ms`.
+        expires: whether keys can have a TTL. Spaces without this attribute need not know `ttl_ms`.
     """
 
     expires = True

@@ -46,7 +46,7 @@ class Alarm:
         self._thread: threading.Thread | None = None
 
     def changes(self, watcher: Watcher) -> Iterator[Change]:
-        """What `watcher` sees, for ever."""
+        """Yield the changes that `watcher` sees, without end."""
         bell = threading.Event()
         self._add(bell.set)
         try:
@@ -60,7 +60,7 @@ class Alarm:
             self._remove(bell.set)
 
     async def changes_for_asyncio(self, watcher: Watcher) -> AsyncIterator[Change]:
-        """The same."""
+        """Like `changes`, for asyncio."""
         loop, bell = asyncio.get_running_loop(), asyncio.Event()
 
         def ring() -> None:

@@ -1,4 +1,4 @@
-"""The clock by which clients measure how long something lasts: it goes on while the machine is suspended.
+"""The clock with which clients measure durations. It keeps running while the machine is suspended.
 
 Only its differences mean something. Waits of the operating system stand still with the machine, so a wait that must end
 at an instant of this clock sleeps in short steps.

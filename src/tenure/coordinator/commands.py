@@ -1,4 +1,4 @@
-"""What each call of a `KeyValue` asks of the store, as a request in Redis's language, and what the answer means.
+"""Builds the Redis request for each call of `KeyValue`, and interprets the answer.
 
 Arguments are checked here, before anything is sent. Every call of one kind writes the same request, from a
 thread, an event loop, or a client without a member. No state; any thread.
@@ -29,22 +29,22 @@ REQUIRED: Any = object()  # the default of `pop` when the caller gives none
 
 
 def number(value: int) -> bytes:
-    """As commands take it."""
+    """Encode an integer as a command argument."""
     return b"%d" % value
 
 
 def life(ex: float | None, px: int | None) -> tuple[bytes, ...]:
-    """The words that give a key a life that begins now; none for ever."""
+    """Return the arguments that set a TTL, or none for no TTL."""
     return () if ex is None and px is None else (b"PX", number(ttl_ms(ex, px)))
 
 
 def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # noqa: A001 - as Redis calls it
-    """Give a key a value, whatever it had."""
+    """Build the request that sets a key."""
     return encode((b"SET", key_bytes(key), value_bytes(value), *life(ex, px)))
 
 
 def set_many(pairs: Pairs) -> bytes:
-    """Several keys at one instant."""
+    """Build the request that sets several keys atomically."""
     words = [b"MSET"]
     for key, value in pairs.items():
         words += (key_bytes(key), value_bytes(value))
@@ -52,19 +52,19 @@ def set_many(pairs: Pairs) -> bytes:
 
 
 def set_if_absent(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:
-    """Only where there is none."""
+    """Build the request that sets a key only if it does not exist."""
     return encode((b"SET", key_bytes(key), value_bytes(value), b"NX", *life(ex, px)))
 
 
 def compare_and_set(key: Key, expected: bytes | None, value: bytes, ex: float | None, px: int | None) -> bytes:
-    """Only where the value is exactly `expected`; None: where there is none."""
+    """Build the request that sets a key only if its value is `expected`; None: only if it does not exist."""
     if expected is None:
         return set_if_absent(key, value, ex, px)
     return encode((b"SET", key_bytes(key), value_bytes(value), b"IFEQ", value_bytes(expected), *life(ex, px)))
 
 
 def delete(keys: tuple[Key, ...]) -> bytes:
-    """Take keys away."""
+    """Build the request that deletes keys."""
     return encode((b"DEL", *several(keys)))
 
 
@@ -92,7 +92,7 @@ def append(key: Key, value: bytes) -> bytes:
 
 
 def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt: bool, lt: bool) -> bytes:
-    """Give a key a life that begins now."""
+    """Build the request that sets a key's TTL."""
     if (nx and (xx or gt or lt)) or (gt and lt):
         raise InvalidArgument(
             "nx cannot be combined with xx, gt or lt, and gt cannot be combined with lt", field="nx" if nx else "gt"
@@ -102,12 +102,12 @@ def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt
 
 
 def persist(key: Key) -> bytes:
-    """Let a key never end."""
+    """Build the request that removes a key's TTL."""
     return encode((b"PERSIST", key_bytes(key)))
 
 
 def settle(keys: Iterable[bytes]) -> bytes:
-    """Has the leader look at keys that may have ended: those that have are removed."""
+    """Build a request that makes the leader read these keys, and so remove those that have expired."""
     return encode((b"EXISTS", *keys))
 
 
@@ -149,7 +149,7 @@ def or_default(key: Key, value: bytes | None, default: Any) -> Any:
 
 
 def refusal(reply: str) -> TenureError:
-    """The error for a reply that is one."""
+    """Convert an error reply to an exception."""
     if reply.startswith("CHANGED"):
         return Conflict("something that was read has changed meanwhile")
     if reply.startswith("COMPACTED"):
@@ -189,7 +189,7 @@ SIZES = re.compile(r"^ERR string exceeds .*: (\d+) bytes, where (\d+) are allowe
 
 
 def key_bytes(key: Key) -> bytes:
-    """A key as the store has it. Text becomes UTF-8, as every Redis client makes it, so that both see the same key."""
+    """Convert a key to bytes. Text becomes UTF-8, as in Redis clients, so that both see the same key."""
     if isinstance(key, str):
         try:
             return key.encode()
@@ -199,7 +199,7 @@ def key_bytes(key: Key) -> bytes:
 
 
 def several(keys: Iterable[Key]) -> list[bytes]:
-    """Keys as the store has them; a single one is no list of its letters."""
+    """Convert keys to bytes. A single key is refused, so that it is not mistaken for a list of characters."""
     if isinstance(keys, str | bytes):
         raise InvalidArgument(f"keys: expected several keys in a list: [{keys!r}]", field="keys")
     return [key_bytes(key) for key in keys]
@@ -223,7 +223,7 @@ def as_bytes(field: str, given: object, wanted: str) -> bytes:
     raise InvalidArgument(f"{field}: {wanted}, not {type(given).__name__}", field=field)
 
 
-# ------------------------------------------------------------------------------------------------------ time and lives
+# --------------------------------------------------------------------------------------------------- timeouts and TTLs
 
 
 def max_age_s(max_age: object) -> float:
@@ -266,7 +266,7 @@ def ttl_ms(ex: float | None, px: int | None) -> int:
 
 
 def seconds(left_ms: int | None) -> float | None:
-    """What the store says of a life."""
+    """Convert the store's remaining TTL to seconds."""
     if left_ms is None:
         return None
     return left_ms / 1000 if left_ms >= 0 else math.inf

@@ -20,8 +20,8 @@ __all__ = ["Connection"]
 
 DIAL_S = 2.0
 GREET_S = 5.0  # a member that accepts connections and never answers costs no more; the next one is asked
-LOOK_S = 1.0  # between two looks at the clock while an answer is awaited: a wait does not count the time of a suspend
-# A machine that is gone says nothing, and a lock may be waited for without a limit: 30 s until that is noticed.
+LOOK_S = 1.0  # how often a wait checks the clock, because socket timeouts ignore a suspend
+# A dead machine sends nothing, and a lock wait may have no timeout. Keepalives notice it within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)
     for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
@@ -34,7 +34,7 @@ connections: WeakSet[Connection] = WeakSet()  # of this process
 
 
 def leave_them_to_the_parent() -> None:
-    """In a forked child: only its copies are closed. To the members nothing happens, and the parent goes on."""
+    """In a forked child, close the copies of the sockets. The parent's connections stay open."""
     for connection in connections:
         connection.let_go()
     connections.clear()
@@ -72,7 +72,7 @@ class Connection:
             raise
 
     def ask(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
-        """The reply to a command. OSError: nobody knows what became of it, and the connection is of no more use."""
+        """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
         request = b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
         self._deadline = math.inf if timeout_s is None else now_s() + timeout_s
         if len(request) > SENT_AT_ONCE:
@@ -145,7 +145,7 @@ class Connection:
             return size
 
     def end(self) -> None:
-        """Tell the member that nobody waits here any more. Any thread; one that waits for an answer gets an OSError."""
+        """Shut the socket down, so that the member stops waiting. Any thread; a waiting one gets an OSError."""
         with suppress(OSError):
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # of TLS too, which another thread may be in
 

@@ -42,10 +42,10 @@ class Coordinator:
 
     Attributes:
         engine: the engine below.
-        lease_read: `lease_read(timeout=None)`: by the lease where it holds, else by a quorum; returns the applied
-            index. What the calling thread then reads from this member's state machine is linearizable.
-        try_lease_read: the applied index if a lease covers this instant, else None. Never blocks. One answer serves the
-            call that it was made for and none that begins later.
+        lease_read: `lease_read(timeout=None)`: fences a read by the lease if it is valid, else by a quorum; returns the
+            applied index. What the calling thread then reads from this member's state machine is linearizable.
+        try_lease_read: the applied index if a lease covers this instant, else None. Never blocks. The result does not
+            cover requests that begin after the call.
         fence: the compiled fence behind `try_lease_read`, for reads that are compiled too; None over other engines.
     """
 
@@ -55,12 +55,12 @@ class Coordinator:
     def __init__(
         self, engine: Engine, *, machine: object = None, close_engine: bool = True, forward: bool = True
     ) -> None:
-        """Stand before `engine`.
+        """Wrap `engine`.
 
         Args:
             engine: one member of the group.
-            machine: the `KeyValueMachine` that the engine applies to, for `kv`. An engine of tenure's says it itself:
-                another one than that is refused.
+            machine: the `KeyValueMachine` that the engine applies to, for `kv`. tenure's own engines supply it, and a
+                different one is refused.
             close_engine: whether `close` closes the engine as well.
             forward: whether a member that does not lead passes writes on to the leader; False: they raise `NotLeader`.
         """
@@ -70,7 +70,7 @@ class Coordinator:
         self._machine = getattr(engine, "state_machine", machine)
         self._kv: KeyValue | None = None
         self._close_engine = close_engine
-        # an engine that passes nothing on need not know the word
+        # an engine that never forwards need not accept this keyword
         self.how: Mapping[str, Any] = {} if forward else {"forward": False}
         self._repeats = forward and takes_deduplicated(engine)
         self._closed = False
@@ -103,10 +103,10 @@ class Coordinator:
             timeout: seconds; None: the engine's own limit.
 
         Raises:
-            NotLeader: with `forward=False`, this member does not lead; the error names who does.
+            NotLeader: with `forward=False`, this member does not lead; the error names the leader.
             Timeout: no leader took it in time; it never takes effect.
             OutcomeUnknown: submitted, but no outcome was learnt.
-            Refused: and its other kinds: the command never takes effect.
+            Refused: the command never takes effect.
         """
         self.check()
         own = self._own
@@ -117,7 +117,7 @@ class Coordinator:
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
         """As `dispatch`, for a request to the native store: after a lost answer it is sent again, and carried out once.
 
-        A coordinator that passes nothing on sends it once, and so does one over an engine that cannot tell repetitions.
+        With `forward=False`, or an engine without deduplication, the request is sent only once.
         """
         if not self._repeats:
             return self.dispatch(request, timeout=timeout)
@@ -127,7 +127,7 @@ class Coordinator:
         return result
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
-        """The same."""
+        """Like `dispatch_once`, for asyncio."""
         self.check()
         engine = awaited(self.engine)
         if not self._repeats:
@@ -190,7 +190,7 @@ class Coordinator:
     # --------------------------------------------------------------------------------------------------------- end
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """End the lease for good and, unless told otherwise at the start, close the engine. May be repeated."""
+        """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly."""
         self._closed = True
         self.lease_read = self._read_by_quorum  # which says that it is closed, whatever becomes of the engine
         self.try_lease_read = no_lease
@@ -202,7 +202,7 @@ class Coordinator:
             self.engine.close(graceful=graceful, timeout=timeout)
 
     def check(self) -> None:
-        """Pass while the coordinator may be used; raises `Closed`."""
+        """Raise `Closed` if the coordinator was closed."""
         if self._closed:
             raise Closed("the coordinator is closed")
 
@@ -218,7 +218,7 @@ class Coordinator:
 
 
 def takes_deduplicated(engine: Engine) -> bool:
-    """Whether this engine can repeat a request that is carried out once: tenure's own can, and what wraps it may."""
+    """Whether the engine can resend a request with deduplication. tenure's own can, and wrappers may."""
     try:
         inspect.signature(engine.propose).bind(b"", once=True)
     except TypeError:
@@ -227,7 +227,7 @@ def takes_deduplicated(engine: Engine) -> bool:
 
 
 def no_lease() -> None:
-    """Where there is no lease to be had."""
+    """The `try_lease_read` of an engine without leases."""
     return
 
 
@@ -250,7 +250,7 @@ class OwnLease:
         return self._provider.applied_index if self.lease.valid() else None
 
     def dispatch(self, command: bytes, timeout: float | None, how: Mapping[str, Any]) -> ProposalResult:
-        """Propose, and lean the lease on the quorum that the command has reached."""
+        """Propose a command, and extend the lease by the quorum that it reached."""
         generation = self.lease.generation
         base_ns = now_ns()
         try:

@@ -1,7 +1,7 @@
-"""What a forked child makes for itself, because a copy of its parent's would do harm.
+"""Per-process state, which a forked child must create again instead of using its parent's copy.
 
 A fork copies everything, at any instant: connections, the numbers of requests, locks that a thread of the parent holds,
-pools whose threads are not there. A child finds out here that it is another process, however it was forked.
+pools whose threads are not there. This module detects a child, however it was forked.
 """
 
 from __future__ import annotations

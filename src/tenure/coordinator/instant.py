@@ -1,8 +1,7 @@
-"""One instant of the store as Python's own things, and what a transaction makes of one.
+"""`Instant` reads one state of the store, and `Draft` builds a transaction on top of it.
 
-Keys and values are bytes here, in the order of their bytes. `Instant` reads; `Draft` also remembers what it has read
-and what shall be written, and says both in the request that the leader judges. Neither waits for anything, and each
-belongs to one thread at a time.
+Keys and values are bytes, in byte order. `Draft` records its reads and writes, and encodes both in the request that the
+leader validates. Neither class waits, and neither is thread-safe.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Draft", "Instant"]
 
-FIRST_PAGE, LATER_PAGES = 32, 1000  # who looks for one key reads few
+FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want only one key
 
 
 class Instant:
@@ -96,7 +95,7 @@ class Draft(Instant):
         self._ranges[place] = (first, end)
 
     def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
-        """Give `key` a value, for `ttl_ms` milliseconds from when it is carried out; 0: for ever."""
+        """Set `key`, with a TTL of `ttl_ms` milliseconds from the commit; 0: no TTL."""
         self._writes[key] = (value, ttl_ms)
 
     def delete(self, key: bytes) -> None:
@@ -109,7 +108,7 @@ class Draft(Instant):
         return bool(self._writes)
 
     def request(self) -> bytes:
-        """What the leader judges: these reads, and then these writes."""
+        """Encode the reads and writes as a request for the leader."""
         ranges = [
             (first, end, self.state.count(first, end, self.database)) for first, end in self._ranges if first != end
         ]

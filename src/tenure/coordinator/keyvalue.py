@@ -1,12 +1,12 @@
 """`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
 
 A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
-this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A
-write is a request that the leader decides: does the key exist, what does it hold. So two callers never race between a
-look and a write. Any thread may call anything; `aio` is the same for asyncio.
+this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A write
+is a request that the leader decides: does the key exist, what does it hold. So two callers never race between a check
+and a write. Any thread may call anything; `aio` is the same for asyncio.
 
-A key may be given a life. Once a read has said that it has ended, no read of any member shows it again, whatever their
-clocks do. In the last moment of a life the leader is asked.
+A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
+clocks do. Around the moment of expiry, a read asks the leader.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         return self.ttl(key, timeout=timeout) is not None
 
     def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:
-        """The seconds that are left of the life of `key`: `math.inf` when it never ends, None without the key."""
+        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
         left_ms = self._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
@@ -325,11 +325,11 @@ class KeyValue(LeaseReads, ServiceCalls):
         raise TypeError(NOT_PICKLED)
 
     def __bool__(self) -> bool:
-        """An empty store is a store."""
+        """A store is true even when it is empty."""
         return True
 
     def __len__(self) -> int:
-        """How many keys this member holds by now, without a fence; those that have ended until they are removed."""
+        """Return this member's number of keys, without a fence. Expired keys count until they are removed."""
         return self._backend.count()
 
     @property

@@ -1,10 +1,9 @@
 """Locks and elections: one holder at a time in the whole group, in order of arrival.
 
-A lock ends by itself `ttl` seconds after its holder was last heard of; meanwhile the holder renews it. The holder
-counts by its own clock, from before it asked, and stops a little earlier than the group, since two clocks may differ.
-So a holder that was cut off or stood still finds out in time. But what it has sent elsewhere may arrive later still:
-that is what the *token* is for. It only ever rises, so a service that keeps the highest one it has seen turns away a
-lower one.
+A lock expires `ttl` seconds after its holder last renewed it. The holder counts by its own clock, starting before its
+request, and stops a little earlier than the group because clocks differ. So a holder that was cut off or paused notices
+in time. But messages that it has already sent may arrive later, which is what the *token* is for. Tokens only increase,
+so a service that remembers the highest one can reject a stale holder.
 
 A caller that gives up while it waits leaves the queue, and gives the lock back if it was granted in that instant.
 """
@@ -33,9 +32,9 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncLock", "Lock"]
 
-CERTAIN = 7 / 9  # of its TTL: so long it is held for certain, though two clocks may each be wrong by an eighth
+CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
 RENEWALS = 6  # within that time
-LOOK_S = 0.05  # between two looks at the clock while a loss is awaited: a wait does not count the time of a suspend
+LOOK_S = 0.05  # how often a wait checks the clock, because timeouts ignore a suspend
 MOST_NAME = 1000
 GRACE_S = 5.0  # for the answer, where a lock is not had in time
 WITHDRAWAL_S = 1.0  # for which a caller that gives up waits until the lock is certainly not left with it
@@ -45,11 +44,11 @@ Steps: TypeAlias = "Generator[tuple[bytes, float | None], ProposalResult, None]"
 
 
 class Claim:
-    """One holding of a lock, from when it is wanted: what the leader is asked, and until when it is certain.
+    """One attempt to hold a lock: its requests to the leader, and until when it is certainly held.
 
     Attributes:
-        token: higher than that of everybody who has held the lock before.
-        is_new: nobody has asked for it yet.
+        token: higher than that of every earlier holder.
+        is_new: it has not been requested yet.
     """
 
     def __init__(self, name: bytes, ttl: float) -> None:
@@ -70,7 +69,7 @@ class Claim:
 
     @property
     def is_new(self) -> bool:
-        """Whether nobody has asked for it yet."""
+        """Whether it has not been requested yet."""
         return self._process is None
 
     @property
@@ -90,7 +89,7 @@ class Claim:
         """Get it, within `timeout` seconds.
 
         Raises:
-            Timeout: somebody else has it.
+            Timeout: another client has it.
         """
         self.holder = secrets.randbits(64)
         self._process = this_process()
@@ -143,7 +142,7 @@ class Claim:
         return max(0.01, self._renewed + self._pause_s - now_s())
 
     def is_lost(self) -> bool:
-        """Whether it may be somebody else's. Once it may be, it stays lost."""
+        """Whether another client may hold the lock by now. Once true, it stays true."""
         if not self._lost:
             self._lost = self._until != 0 and (self.is_inherited or self._until <= now_s())
         return self._lost
@@ -159,18 +158,18 @@ class Claim:
 
 
 class Loss(threading.Event):
-    """Set once a lock may be somebody else's; a process that stood still learns it by the clock, as soon as it asks."""
+    """An event that is set once the lock may be lost. It checks the clock, so a paused process notices at once."""
 
     def __init__(self, claim: Claim) -> None:
         super().__init__()
         self._claim = claim
 
     def is_set(self) -> bool:
-        """Whether the lock may be somebody else's."""
+        """Whether another client may hold the lock by now."""
         return self._claim.is_lost() or super().is_set()
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it may be."""
+        """Wait until the lock may be lost."""
         deadline = math.inf if timeout is None else now_s() + timeout
         while not self.is_set():
             left = deadline - now_s()
@@ -188,11 +187,11 @@ class AsyncLoss(asyncio.Event):
         self._claim = claim
 
     def is_set(self) -> bool:
-        """Whether the lock may be somebody else's."""
+        """Whether another client may hold the lock by now."""
         return self._claim.is_lost() or super().is_set()
 
     async def wait(self) -> Literal[True]:
-        """Wait until it may be."""
+        """Wait until the lock may be lost."""
         while not self.is_set():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LOOK_S):
@@ -203,10 +202,10 @@ class AsyncLoss(asyncio.Event):
 class Lock:
     """A lock of the whole group, for `with`; get it as `kv.lock(name)`. A thread of its own renews it.
 
-    It may be entered again and again, by any thread: one at a time, and by the one that has it at any depth.
+    It is reusable and reentrant. Any thread may enter it, one at a time.
 
     Attributes:
-        lost: an event, set once it may be somebody else's although it was not given back.
+        lost: an event that is set once another client may hold the lock, although it was not released.
     """
 
     def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
@@ -219,7 +218,7 @@ class Lock:
 
     @property
     def token(self) -> int:
-        """Higher than that of everybody who has held the lock before."""
+        """The fencing token, which is higher than that of every earlier holder."""
         return self._claim.token
 
     @property
@@ -279,7 +278,7 @@ class Lock:
             self._turn.get().release()
 
     def _give_back(self, claim: Claim, limit_s: float) -> None:
-        with contextlib.suppress(TenureError):  # it ends by itself
+        with contextlib.suppress(TenureError):  # it expires anyway
             self._backend.dispatch_once(claim.ask(locks.GIVE_BACK), timeout=limit_s)
 
     def _keep(self, claim: Claim, over: threading.Event) -> None:
@@ -296,10 +295,10 @@ class Lock:
 class AsyncLock:
     """A lock of the whole group, for `async with`; get it as `kv.aio.lock(name)`. A task of its own renews it.
 
-    It may be entered again and again, by any task: one at a time, and by the one that has it at any depth.
+    It is reusable and reentrant. Any task may enter it, one at a time.
 
     Attributes:
-        lost: an event, set once it may be somebody else's although it was not given back.
+        lost: an event that is set once another client may hold the lock, although it was not released.
     """
 
     def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
@@ -313,7 +312,7 @@ class AsyncLock:
 
     @property
     def token(self) -> int:
-        """Higher than that of everybody who has held the lock before."""
+        """The fencing token, which is higher than that of every earlier holder."""
         return self._claim.token
 
     @property
@@ -371,13 +370,13 @@ class AsyncLock:
         claim.end()
         self._leaving = asyncio.ensure_future(self._give_back(claim))
         try:
-            await asyncio.shield(self._leaving)  # it is given back also when nobody waits for that
+            await asyncio.shield(self._leaving)  # release it even if this task is cancelled
         finally:
             self._owner = None
             self._turn.get().release()
 
     async def _give_back(self, claim: Claim) -> None:
-        with contextlib.suppress(TenureError):  # it ends by itself
+        with contextlib.suppress(TenureError):  # it expires anyway
             await self._backend.dispatch_once_for_asyncio(claim.ask(locks.GIVE_BACK), claim.leave_s)
 
     async def _keep(self, claim: Claim) -> None:

@@ -27,17 +27,17 @@ __all__ = ["Store", "free_addresses", "open_member"]
 
 T = TypeVar("T")
 
-ATTEMPTS = 5  # at a free port that somebody else takes before the member has it
+ATTEMPTS = 5  # another process may take a free port before the member binds it
 
 
 class Store(KeyValue):
-    """The keys and values of a group, as one of its members has them; closing it ends the member.
+    """A group's key-value store, backed by a member in this process. Closing it stops the member.
 
     Every call of `KeyValue` is here, and `aio` has the same calls to be awaited.
 
     Attributes:
         engine: the member: its status, its group, leadership.
-        coordinator: commands and fences, for those who read the state machine themselves.
+        coordinator: commands and fences, for code that reads the state machine directly.
     """
 
     def __init__(self, engine: NativeEngine) -> None:
@@ -129,6 +129,6 @@ def open_member(
 
 
 def free_addresses(ids: Iterable[T]) -> dict[T, str]:
-    """A loopback address for each id on which nobody listens now; somebody may be faster, so be ready to try again."""
+    """Return a free loopback address for each id. Another process may take it first, so be ready to retry."""
     wanted = list(ids)
     return {id: f"127.0.0.1:{port}" for id, port in zip(wanted, free_ports(len(wanted)), strict=True)}

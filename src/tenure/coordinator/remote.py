@@ -1,8 +1,8 @@
 """`connect`: the keys and values of a group for a process that has no member, over the port of the Redis clients.
 
-Any member serves, and where one does not the next is asked: a request either only reads, or carries a number by which
-it is counted once. Reads are fenced where they are served. Nothing is kept for a client: a transaction sends along what
-it has read, and goes on only while that is unchanged, so its function sees one instant all the same.
+Any member can serve a request, and if one fails, the next is tried. That is safe because a request either only reads or
+has a deduplication number. The serving member fences reads. Members keep no state for a client: a transaction sends
+along what it has read, and continues only while that is unchanged, so its function still sees one instant.
 
 Each thread that asks has a connection of its own while it does. A forked child makes its own connections, and a new
 session: what it inherits stays its parent's.
@@ -66,7 +66,7 @@ T = TypeVar("T")
 
 
 class Kind(Enum):
-    """What asking means."""
+    """The kind of a request, which decides how it is retried."""
 
     READ = auto()
     WRITE = auto()
@@ -142,7 +142,7 @@ class Remote(CommandReads):
         self._closed = False
 
     def check(self) -> None:
-        """Pass while it may be used."""
+        """Raise `Closed` if the connection was closed."""
         if self._closed:
             raise Closed("the connection is closed")
 
@@ -164,7 +164,7 @@ class Remote(CommandReads):
         return self._call(own.session, request, timeout)
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
-        """The same."""
+        """Like `dispatch_once`, for asyncio."""
         waits = locks.kind_of(request) == locks.TAKE
         return await self.in_thread(partial(self.dispatch_once, request, timeout=timeout_s), waits=waits)
 
@@ -173,7 +173,7 @@ class Remote(CommandReads):
             return ProposalResult(0, 0, self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
 
     async def in_thread(self, call: Callable[[], T], *, waits: bool = False) -> T:
-        """What waits for a socket, beside the event loop; `waits`: perhaps for as long as its caller does."""
+        """Run a blocking call on a worker thread. `waits`: it may block for as long as its caller waits."""
         own, caller = self._own.get(), Caller()
 
         def carry_out() -> T:
@@ -216,7 +216,7 @@ class Remote(CommandReads):
     # ---- connections
 
     def ask(self, words: Sequence[bytes], timeout_s: float | None, kind: Kind = Kind.READ) -> Any:
-        """The reply of some member, to what may be asked again.
+        """Send a request that is safe to retry, and return the reply of the first member that serves it.
 
         Raises:
             Timeout: no member took it in time.
@@ -265,7 +265,7 @@ class Remote(CommandReads):
                 own.waiting.discard(caller)
 
     def _check(self, caller: Caller, unknown: bool) -> None:
-        """Pass while the caller waits for the answer."""
+        """Raise if the caller no longer waits for the answer."""
         if self._closed and unknown:
             raise OutcomeUnknown(f"the connection was closed before an answer came: {ANY_FATE}")
         self.check()
@@ -300,7 +300,7 @@ class Remote(CommandReads):
                 raise NotDoneError from broken
             connection.close()
             raise OutcomeUnknown from broken
-        except BaseException:  # Ctrl-C, or what a signal handler raises: the member hears that nobody waits
+        except BaseException:  # Ctrl-C or a signal handler's exception: tell the member that the caller left
             if connection is not None:
                 connection.close()
             raise
@@ -331,7 +331,7 @@ class Remote(CommandReads):
                 own.idle.pop().close()
 
     def close(self) -> None:
-        """End all connections; what is under way on one is still answered, but nobody waits for a lock any more."""
+        """Close all connections. Requests in progress are still answered, but waits for locks are cancelled."""
         self._closed = True
         own = self._own.get()
         self._end_idle(own)
@@ -342,7 +342,7 @@ class Remote(CommandReads):
 
 
 def told(reply: str) -> Exception:
-    """The error for a reply that is one."""
+    """Convert an error reply to an exception."""
     if reply == "ERR not a request":
         return InvalidArgument("the number of this request was another one's", reason=NUMBER_TAKEN)
     if reply.startswith(NOT_ADMITTED):
@@ -351,7 +351,7 @@ def told(reply: str) -> Exception:
 
 
 class Connected(KeyValue):
-    """The keys and values of a group, by way of its members; get it by `tenure.connect`. Closing it ends the sockets.
+    """A store reached over the network, as returned by `tenure.connect`. Closing it closes its sockets.
 
     It has every call of `KeyValue`. A snapshot or a listing shows one instant as long as what was read stays unchanged;
     after that, reading it raises `Conflict`.
@@ -423,7 +423,7 @@ class AsyncConnected(AsyncKeyValue):
             yield pair
 
     def transaction(self, *, timeout: float | None = None) -> Transaction:
-        """Its reads would hold up the event loop."""
+        """Not available, because its reads would block the event loop. Use `run`."""
         raise InvalidArgument(USE_RUN, field="transaction")
 
     async def run(
@@ -450,17 +450,17 @@ def connect(
     tls: ssl.SSLContext | None = None,
     timeout: float = CALL_S,
 ) -> Connected:
-    """The keys and values of a group, for a process that has no member.
+    """Connect to a group's store from a process that has no member.
 
     Args:
-        addresses: where Redis clients reach its members, as "10.0.0.1:7121,10.0.0.2:7121". Any one serves; with several
-            it does not matter which of them are there.
-        password: what the members want to be shown.
-        tls: how their certificates are checked; None: they are talked to in the clear.
-        timeout: seconds for a call that says nothing else.
+        addresses: where Redis clients reach its members, as "10.0.0.1:7121,10.0.0.2:7121". One is enough; with several,
+            the others take over when one fails.
+        password: the members' Redis password.
+        tls: how their certificates are checked; None: no TLS.
+        timeout: the default timeout of calls, in seconds.
 
     Raises:
-        InvalidArgument: an address is none.
+        InvalidArgument: an address is invalid.
     """
     check_seconds("timeout", timeout)
     given = addresses.split(",") if isinstance(addresses, str) else list(addresses)

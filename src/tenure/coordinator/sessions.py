@@ -1,4 +1,4 @@
-"""`Session`: numbers for requests that count, so that one which is repeated after a lost answer is carried out once.
+"""`Session`: numbers writes, so that one that is resent after a lost answer is executed only once.
 
 The leader keeps what it answered to a numbered request that changed something, and a repetition gets it again. Each
 request also says from which number on this session still waits for answers; what was kept of earlier ones goes.
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["REPEATED_S", "Session"]
 
 REPEATED_S = 43200.0  # for so long a write may be sent again: members forget their answers after a day
-UNDER_WAY_S = 10.0  # for so long a request that nobody waits for any more may still arrive somewhere
+UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
 class Session:

@@ -1,8 +1,8 @@
 """`ShardedCoordinator`: keys spread over several groups, each with its own leader and its own lease.
 
-A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster specification, "Keys distribution model"): what
-stands between the first `{` and the next `}` counts alone, so keys that belong together can say so. Nothing is ordered
-between groups: a read of several is fenced in each of them, and a loss of leadership in one touches no other.
+A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster specification, "Keys distribution model"): only
+the text between the first `{` and the next `}` is hashed, so related keys can share a group. Nothing is ordered between
+groups: a read of several is fenced in each of them, and a loss of leadership in one touches no other.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class ShardedCoordinator:
             groups: one coordinator for each group, in the same order on every member and at every start.
 
         Raises:
-            InvalidArgument: there is none, or one stands there twice.
+            InvalidArgument: `groups` is empty or has duplicates.
         """
         if not groups or len(groups) > SLOTS or len({id(group) for group in groups}) != len(groups):
             raise InvalidArgument("groups: 1 to 16384 different coordinators", field="groups")
@@ -64,7 +64,7 @@ class ShardedCoordinator:
 
     @classmethod
     def over(cls, engine: NativeEngine, *, forward: bool = True) -> Self:
-        """Stand before all groups of one host, and own it.
+        """Create a coordinator over all groups of `engine`, which it then owns.
 
         Args:
             engine: opened with as many `groups` as there are to be.
@@ -125,15 +125,15 @@ class ShardedCoordinator:
 class ShardedKeyValue:
     """Keys and values over several groups. Made by `ShardedCoordinator`.
 
-    What concerns one key is the same as with `KeyValue`; `of` gives that for everything that is not here. What concerns
-    several keys is of one instant within each group, and of several instants over all.
+    Calls on one key work as in `KeyValue`; `of` gives access to its other calls. Calls on several keys are atomic
+    within each group, but not across groups.
     """
 
     def __init__(self, coordinator: ShardedCoordinator) -> None:
         self._coordinator = coordinator
 
     def of(self, key: Key) -> KeyValue:
-        """The store of the group that owns `key`: for locks, lives, counters and transactions around it."""
+        """Return the store of the group that owns `key`, for locks, TTLs, counters and transactions."""
         return self._coordinator.group_of(key).kv
 
     @overload
@@ -149,7 +149,7 @@ class ShardedKeyValue:
         return self.of(key).get(key, default, max_age=max_age, timeout=timeout)
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, timeout: float | None = None) -> None:
-        """Give `key` a value, for a life of `ex` seconds or for ever."""
+        """Set the value of `key`, with an optional TTL of `ex` seconds."""
         self.of(key).set(key, value, ex=ex, timeout=timeout)
 
     def get_many(
@@ -177,7 +177,7 @@ class ShardedKeyValue:
             self._coordinator.only_group_of(pairs).kv.set_many(pairs, timeout=timeout)
 
     def delete(self, *keys: Key, timeout: float | None = None) -> int:
-        """How many of `keys` there were; they are gone now, group by group."""
+        """Delete the keys, group by group. Returns how many existed."""
         deadline = deadline_of(timeout)
         parts: dict[Coordinator, list[Key]] = {}
         for key in keys:

@@ -23,7 +23,7 @@ LAST_BYTE = b"\xff"
 
 
 def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes | None]:
-    """The first key that is meant, and the one before which it ends; None: there is no end."""
+    """Return the bounds (first, end) of a range. `end` is exclusive, or None for no bound."""
     begin = key_bytes(prefix)
     whole = begin.rstrip(LAST_BYTE)
     end = whole[:-1] + bytes([whole[-1] + 1]) if whole else None
@@ -38,8 +38,8 @@ def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes
 class Snapshot:
     """The keys and values of one instant, for as long as it is open; get it as `kv.snapshot()`.
 
-    It reads local memory and never waits. One thread uses it at a time. While it is open, what it shows takes room
-    beside what has come since.
+    It reads local memory and never waits. Use it from one thread at a time. While it is open, values that have since
+    been overwritten stay in memory.
     """
 
     def __init__(self, instant: Instant | None, age: float = 0.0) -> None:
@@ -87,8 +87,8 @@ class Snapshot:
 
         Args:
             prefix: what the keys begin with.
-            start: the first key that is meant.
-            stop: the first key that is meant no more.
+            start: the lower bound, inclusive.
+            stop: the upper bound, exclusive.
             reverse: from the last one backwards.
             limit: how many at most.
         """
@@ -107,7 +107,7 @@ class Snapshot:
     __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
 
     def close(self) -> None:
-        """Let go of it. May be repeated."""
+        """Release the snapshot. May be called repeatedly."""
         self._instant = None
 
     def __enter__(self) -> Self:

@@ -1,10 +1,10 @@
 """Transactions: reads and writes of one instant, carried out as a whole or not at all.
 
-A transaction reads a committed state in this process and keeps its writes to itself. When it ends, the leader looks
-whether anything that was read has changed since: then it is a `Conflict` and nothing has happened, else all is written.
-So every transaction stands between two others, and one that only reads asks nobody.
+A transaction reads a committed state in this process and buffers its writes. At the end, the leader checks whether
+anything that it read has changed. If so, it raises `Conflict` and has no effect; otherwise all its writes are applied.
+So transactions are serializable, and a read-only one sends nothing to commit.
 
-Transactions of this process that lost over the same key take turns, instead of racing again.
+Transactions of this process that conflicted on the same key take turns instead of racing again.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ __all__ = ["Transaction", "Transactions"]
 
 T = TypeVar("T")
 
-TURNS = 64  # who lost over one key waits for those who lost over it before
+TURNS = 64  # transactions that conflicted on the same key queue behind each other
 NEVER_ITS_TURN = "others changed what was read, again and again"
 
 
@@ -69,12 +69,12 @@ class Transaction(Snapshot):
         return self
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
-        """Give `key` a value, for a life of `ex` seconds or `px` milliseconds, else for ever."""
+        """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
         life = 0 if ex is None and px is None else ttl_ms(ex, px)
         self._open().put(key_bytes(key), value_bytes(value), life)
 
     def delete(self, key: Key) -> None:
-        """Take `key` away, if it is there."""
+        """Delete `key` if it exists."""
         self._open().delete(key_bytes(key))
 
     @overload
@@ -111,7 +111,7 @@ class Transaction(Snapshot):
         draft, self._instant = self._instant, None
         return draft if kind is None and draft is not None and draft.writes else None
 
-    # Who awaits suspends only for the leader; reads are local either way.
+    # With asyncio, only waiting for the leader suspends. Reads are local either way.
 
     def __enter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
@@ -152,7 +152,7 @@ def judged(draft: Draft, result: ProposalResult) -> int:
 
 
 class Transactions:
-    """Makes the transactions of a coordinator, and repeats those that lose. Any thread, any event loop."""
+    """Creates a coordinator's transactions, and retries them after conflicts. Any thread, any event loop."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend

@@ -16,13 +16,13 @@ Place: TypeAlias = "int | tuple[int, int]"
 
 
 class Change(NamedTuple):
-    """A key that was given a value, or another life, or was taken away.
+    """A change of a key: a new value, a new TTL, or its deletion.
 
     Attributes:
         key: the key.
-        value: what it has since; None: it is gone.
-        version: which state this made. All that was changed at once has the same.
-        number: which of the changes that were made at once.
+        value: the new value; None if the key is gone.
+        version: the version that the write produced, shared by all its changes.
+        number: the position of this change within that write.
     """
 
     key: bytes
@@ -37,5 +37,5 @@ class Change(NamedTuple):
 
     @property
     def place(self) -> tuple[int, int]:
-        """Where to go on behind this change: `watch(after=change.place)`."""
+        """The cursor for resuming after this change: `watch(after=change.place)`."""
         return self.version, self.number

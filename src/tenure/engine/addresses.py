@@ -90,7 +90,7 @@ def name(field: str, host: str) -> str:
 
 
 def is_unspecified(host: str) -> bool:
-    """Whether it stands for all addresses of this machine; a name does not."""
+    """Whether `host` is a wildcard address such as 0.0.0.0."""
     try:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
@@ -105,7 +105,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def is_free(port: int) -> bool:
-    """Whether nobody listens there."""
+    """Whether the port is free."""
     with socket.socket() as one:
         one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -1,7 +1,7 @@
-"""`NativeEngine`: a host, run by compiled code in this process, and its member of the group that the host belongs to.
+"""`NativeEngine`: a compiled host in this process, and that host's member of the first group.
 
-This class opens it, changes who belongs to the group, and ends it; what every member of a group does is in `group.py`.
-Ctrl-C during `close` makes the end come at once; a second signal is never ignored.
+This class opens the host, changes the membership and closes the host. `group.py` has the calls that every group's
+member offers. Ctrl-C during `close` forces an immediate stop; a second signal is never ignored.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ MOST_GROUPS = 1024
 
 
 class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
-    """The engine that tenure brings along: a host, and its member of the group that the host belongs to."""
+    """The built-in engine: a host, and its member of the first group."""
 
     def __init__(
         self,
@@ -82,37 +82,35 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         groups: int = 1,
         front_ends: Sequence[FrontEndFactory] = (),
     ) -> None:
-        """Open the directory, listen, and start to take part.
+        """Open the directory, start listening, and take part in the group.
 
         Args:
-            state_machine: what committed commands are applied to; a compiled one is used up by this, and another engine
-                refuses it.
-            directory: this member's own; made, with those above it, when it does not exist.
+            state_machine: receives the committed commands. A compiled machine can be used by only one engine, once.
+            directory: this member's data directory. It is created, with its parents, if needed.
             cluster_id: the cluster's name, the same for all its members, or its UUID.
-            member_id: this member, above 0; the directory belongs to it for good.
+            member_id: this member's id, above 0; the directory belongs to it for good.
             members: "host:port" where others reach every member, by id, this one included. A name is looked up whenever
                 it is dialled, and need not exist yet. A member that comes back elsewhere is found again.
             learners: those of `members` that have no vote.
-            bootstrap: the voters that the group began with, where those are not all of `members` but its learners: a
-                member that joins a running group is none of them. Once the directory has been used, its own memory of
-                how the group began counts, and the log's of what became of it.
-            config: the settings; equal on all members, but for what concerns one machine alone.
+            bootstrap: the voters that the group began with, by default `members` without `learners`. A member that
+                joins a running group is not one of them. Ignored once the directory has been used.
+            config: the settings; equal on all members, except for machine-specific ones.
             listen: "host:port" where this member listens, as "0.0.0.0:7101"; None: where others reach it.
             redis: "host:port" where Redis clients reach this member, without Python; needs the native key-value store.
                 The other members tell it to clients that look for the leader.
             redis_listen: "host:port" where it listens for them, as "0.0.0.0:6379"; None: where they reach it.
-            redis_password: what Redis clients must show first; None: nothing.
-            io_threads: how many threads serve Redis clients beside the host's own loop; 0: the loop does it. For
-                machines with cores to spare, where many clients mostly read.
+            redis_password: the password that Redis clients must give; None: no password.
+            io_threads: how many threads serve Redis clients in addition to the host's own loop; 0: the loop does it.
+                For machines with cores to spare, where many clients mostly read.
             groups: how many groups there are, each with a leader, a log and, for the native key-value store alone, a
                 state of its own; they share the host's threads, files and connections. The same number on all members
-                and at every start. Who belongs to the first belongs to all.
+                and at every start. All groups have the same members.
             front_ends: further compiled servers to run on the host's loop.
 
         Raises:
-            InvalidArgument: an argument makes no sense; the message names it.
+            InvalidArgument: an argument is invalid; the message names it.
             CredentialsError: a file with a secret or a certificate cannot be used; the message says what to do.
-            StorageError: and its kinds: the directory cannot be used. Nothing in it was changed.
+            StorageError: the directory cannot be used. Nothing in it was changed.
             AddressUnavailable: the address cannot be listened on.
         """
         check_threads()
@@ -141,7 +139,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             load_request_languages()
         options = config.options()
         options["dumps"] = machine is not None and machine.dumps
-        if is_unspecified(addresses[member_id][0]):  # of use on this machine alone: others keep to their settings
+        if is_unspecified(addresses[member_id][0]):  # only reachable locally, so peers use their own settings
             options["tells_address"] = False
         if config.fsync == "never":
             logger.warning('member %d runs with fsync="never": a power cut loses acknowledged writes', member_id)
@@ -232,13 +230,13 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             self._run(events, None if edge is None or machine is None else self._begin(edge, machine))
             if credentials.can_change:
                 self._lifecycle.pump("tenure-credentials", partial(credentials.follow, core, self._lifecycle))
-        except BaseException:  # Ctrl-C, or no more threads: nobody will hold what is open
+        except BaseException:  # Ctrl-C, or out of threads: the caller gets no object to close
             with contextlib.suppress(Timeout):
                 self._lifecycle.close(graceful=False)
             raise
 
     def _begin(self, edge: MachineEdge, machine: CheckedMachine) -> ApplyPump:
-        """Give a machine in Python the state that this member begins with, while the host is up already."""
+        """Give a Python state machine its initial state. The host is already running."""
         found = edge.start_with()
         first: list[bytes] = []
         try:
@@ -278,7 +276,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     @property
     def groups(self) -> tuple[GroupEngine, ...]:
-        """The members of all groups of this host, this one first. They end together."""
+        """This host's member of each group, starting with this one. They are closed together."""
         return (self, *self._further)
 
     def _notices(self) -> tuple[Notice, ...]:
@@ -303,7 +301,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     @property
     def directory(self) -> str:
-        """Where this member keeps its data, as a whole path."""
+        """The absolute path of this member's data directory."""
         return self._directory
 
     @property
@@ -312,11 +310,11 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         return dict(self._credentials.expiries)
 
     def name_commands(self) -> None:
-        """Have notices name commands of `tenure` as remedies, not calls: there is an endpoint for them."""
+        """Make notices suggest `tenure` commands instead of Python calls. For members with an admin endpoint."""
         self._membership_status.remedies = COMMANDS
 
     def configuration(self) -> Membership:
-        """Who belongs to the group, as this member has applied it, without asking anybody.
+        """Return the membership that this member has applied, without contacting other members.
 
         Raises:
             Timeout: the host's loop did not answer within the engine's `call_timeout_s`.
@@ -325,9 +323,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         return self._group.current(self._calls.deadline_ns(None))
 
     def peers(self) -> tuple[PeerInfo, ...]:
-        """How this member gets on with each of the others, without asking them.
+        """Return the state of the connection to each peer, without contacting them.
 
-        Those are the members of its group; while it is none of them itself, everybody that it looks for.
+        The peers are the group's members. While this member is outside the group, they are all the hosts that it dials.
 
         Raises:
             Timeout: the host's loop did not answer within the engine's `call_timeout_s`.
@@ -346,11 +344,11 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     # ----------------------------------------------------------------------------------------------------- members
 
     def add_learner(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
-        """Let a new member follow, without a vote; see `tenure.engine.Members` for the errors of all changes."""
+        """Add a non-voting member. `tenure.engine.Members` lists the errors of all membership changes."""
         return self.change_members([MemberChange(Change.ADD_LEARNER, id, address)], timeout=timeout)
 
     def add_voter(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
-        """Let a new member in: it follows first, and votes as soon as it has caught up."""
+        """Add a member as a learner, and promote it as soon as it has caught up."""
         return self.change_members([MemberChange(Change.ADD_VOTER, id, address)], timeout=timeout)
 
     def promote(self, id: int, *, timeout: float | None = None) -> Membership:
@@ -358,15 +356,15 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         return self.change_members([MemberChange(Change.PROMOTE, id)], timeout=timeout)
 
     def demote(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Take a voter's vote; it follows on."""
+        """Turn a voter into a learner."""
         return self.change_members([MemberChange(Change.DEMOTE, id)], timeout=timeout)
 
     def remove(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Take a member out of the group for good."""
+        """Remove a member from the group permanently."""
         return self.change_members([MemberChange(Change.REMOVE, id)], timeout=timeout)
 
     def replace(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Let a voter that lost its disk, and runs again, come back as a new member in its own place."""
+        """Replace a voter that lost its disk, and is running again, with a new member at the same address."""
         deadline_ns = self._calls.deadline_ns(timeout)
         self._membership_status.check_belongs()
         self._replacer.ask(check_member_id("id", id))
@@ -382,11 +380,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         return found
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Several changes as one, through a joint configuration; returns when that is left again.
+        """Apply several changes as one, through a joint configuration. Returns when the group has left it.
 
-        Who is to vote follows first: voters are added as learners, and get their vote once they have caught up.
-        Further groups of the host follow by themselves; this waits for them as long as there is time, so that a
-        removed member may be stopped.
+        New voters are added as learners and promoted once they have caught up. The host's other groups follow
+        automatically. The call waits for them until its timeout, so that a removed member can then be stopped.
         """
         deadline_ns = self._calls.deadline_ns(timeout)
         made = self._change_members(changes, timeout=timeout, meet_first=True)
@@ -436,7 +433,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
                     raise
                 behind = error
                 self._calls.pause(deadline_ns)
-            except Timeout:  # of the question before the change
+            except Timeout:  # from the membership query before the change
                 if behind is None:
                     raise
         raise LearnerBehind(
@@ -466,7 +463,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 def following(
     group: GroupMembership, membership_status: MembershipStatus, replacer: Replacer
 ) -> Callable[[int, int], None]:
-    """What an engine does about an event of its host, besides telling it."""
+    """Return the handler for the host's events."""
 
     def follow(kind: int, code: int) -> None:
         if kind == EVENT_MEMBERS:
@@ -489,7 +486,7 @@ def load_request_languages() -> None:
 
 
 def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
-    """The states of the groups behind the first."""
+    """Create the state machines of the groups after the first."""
     if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
         raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):

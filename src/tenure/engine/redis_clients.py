@@ -40,7 +40,7 @@ def redis_place(address: str | None, listen: str | None, peer_host: str) -> Redi
     host, port = place = listening("redis", only)
     if is_unspecified(host):
         return RedisPlace((peer_host, port), place)
-    return RedisPlace(dialled("redis", only), place)  # a name stays one: certificates may carry it
+    return RedisPlace(dialled("redis", only), place)  # keep a name unresolved: certificates may contain it
 
 
 class RedisClients:

@@ -1,4 +1,4 @@
-"""Target: what the messages of peers make of a member of the core. Pure; any thread."""
+"""Fuzz target: the Raft core under arbitrary messages from peers. Pure; any thread."""
 
 from libc.stdint cimport uint64_t
 

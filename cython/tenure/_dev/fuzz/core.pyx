@@ -6,7 +6,7 @@ to what the member has, so that few bytes reach deep; a mask says which of them 
 A peer that breaks the protocol may make the member fail (ERR_INVARIANT), never more than that. As long as it has not failed:
 
     applied <= applying <= committed <= last;  stable <= persisting <= last;  term and commit never fall
-    a vote is not changed within its term; entries and commits are handed out without a gap; who does not lead has no lease
+    a vote is not changed within its term; entries and commits are handed out without a gap; only a leader has a lease
     every message that leaves decodes to what was encoded
 """
 

@@ -1,4 +1,4 @@
-"""What every fuzz target is made of. Pure; any thread.
+"""The types and helpers that all fuzz targets share. Pure; any thread.
 
 A target is a function of bytes. It feeds them to decoders, parsers or recovery and checks what must hold whatever the bytes
 are; its answer is null, or the invariant that did not hold. It gives back all memory that it took. `accepted` counts what the

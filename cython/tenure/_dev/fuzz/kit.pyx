@@ -1,4 +1,4 @@
-"""What every fuzz target is made of: see `kit.pxd`."""
+"""Implements the helpers that all fuzz targets share."""
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport malloc

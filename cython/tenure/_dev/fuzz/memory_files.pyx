@@ -1,4 +1,4 @@
-"""A folder in memory: see `memory_files.pxd`."""
+"""An in-memory directory that replaces the storage layer's file operations during fuzzing."""
 
 from libc.errno cimport EBADF, ENOENT, ENOMEM, ENOSPC
 from libc.stdint cimport int32_t, uint64_t

@@ -1,4 +1,4 @@
-"""What both log targets ask of a recovery. One at a time, in an entered folder."""
+"""The checks on log recovery that both log targets share. One at a time, in an entered folder."""
 
 from libc.stdint cimport uint32_t, uint64_t
 

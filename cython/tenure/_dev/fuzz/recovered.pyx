@@ -1,4 +1,4 @@
-"""What both log targets ask of a recovery: see `recovered.pxd`."""
+"""Runs log recovery for the fuzz targets, and checks its result or its refusal."""
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset, strlen, strncmp

@@ -1,4 +1,4 @@
-"""Target: what other hosts say about who is where. Pure; any thread."""
+"""Fuzz target: rosters received from other hosts. Pure; any thread."""
 
 from libc.stdint cimport uint64_t
 

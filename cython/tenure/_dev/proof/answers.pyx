@@ -1,6 +1,9 @@
-"""A proposal's outcome is decided by what stands at its index once that is applied: its own entry, or another, and then it
-never takes effect. A read is answered from the state machine as soon as it has applied the index that the leader named; that
-index must not lie below what anybody had applied when the read was asked for."""
+"""Answers a simulated member's proposals and reads.
+
+The entry applied at a proposal's index decides its outcome: if it is another entry, the proposal never takes effect. A
+read is answered once the index that the leader named is applied. That index must cover what any member had applied when
+the read began.
+"""
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 

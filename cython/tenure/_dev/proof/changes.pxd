@@ -1,4 +1,4 @@
-"""Changes of membership as faults: one number that says who is added, promoted, demoted and removed.
+"""Membership changes as simulator faults: one number encodes the members to add, promote, demote and remove.
 
     value = up to three changes of one byte each, lowest first: (ChangeKind + 1) << 4 | id;  0 = leave the joint configuration
     direction = Transition
@@ -12,7 +12,7 @@ from tenure._dev.proof.world cimport Fault, Member, World
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil    # False: nothing to change now
 # Founding is on, and nothing that was acknowledged is lost with this member's disk, whatever else crashes.
 cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noexcept nogil
-# A voter that lost its disk: first a fresh process learns, then it takes the other's place, by one joint change. Makes the
-# fault a change; False: there is nothing to replace, or nobody yet to do it.
+# Replaces a voter that lost its disk: a spare becomes a learner, then takes its place in one joint change. Turns the
+# fault into that change. False: there is nothing to replace, or it cannot be done yet.
 cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil
 cdef void changes_propose(World* w, Member* m, const Fault* fault) noexcept nogil

@@ -33,7 +33,7 @@ cdef int64_t packed(int kind, uint64_t id) noexcept nogil:
 
 
 cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
-    """Something that can be done to this process; 0 = nothing. `voters` counts who would be left."""
+    """Choose a valid change for this process; 0 = none. `voters` counts the voters that would remain."""
     cdef uint64_t* chance = &w.faults_chance
     cdef bint votes = ids_contain(c.voters, c.voters_count, id)
     cdef bint learns = ids_contain(c.learners, c.learners_count, id)

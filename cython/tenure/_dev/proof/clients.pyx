@@ -1,11 +1,11 @@
-"""A client calls, waits for the answer or for its patience to end, thinks, and calls again.
+"""Simulated clients. Each calls, waits for the answer or its timeout, pauses, and calls again.
 
-Keys come in epochs: after `epoch_operations` operations, or `epoch_unknown` writes a key that nobody knows the outcome of, all
-clients move to fresh keys, so that the checker comes to an end on each key's history however long the run is. Values written
-are the number of their operation, hence unique.
+Keys come in epochs: after `epoch_operations` operations, or `epoch_unknown` writes per key with unknown outcome, all
+clients move to fresh keys, so that the checker comes to an end on each key's history however long the run is. Values
+written are the number of their operation, hence unique.
 
-A write that nobody answered may be tried again, anywhere, in the same session, until it is answered well or the client has
-tried often enough: then nobody knows. A refusal says something of that attempt alone.
+An unanswered write may be retried on any member, in the same session, until it succeeds or the attempts run out. Then its
+outcome is unknown. A refusal applies only to that attempt.
 
 What a client asks is a `Call`, decided at once and recorded; in a replay each recorded call has a client of its own.
 """
@@ -116,7 +116,7 @@ cdef void choose_operation(World* w, uint64_t* chance, Call* call, bint reader) 
 
 
 cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nogil:
-    """What this client asks next, and whom. False when the user's own choice raised an exception."""
+    """Choose this client's next request and target. False if the user's workload raised an exception."""
     cdef Row row
     cdef uint64_t* chance = &client.chance
     if w.machines.context == NULL:
@@ -136,7 +136,7 @@ cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nog
         call.target = <int32_t>random_below(chance, w.count)
     if (call.kind != OP_GET and client.wrote_at != 0 and w.count > 1
             and random_below(chance, 100) < w.profile.probe_percent):
-        call.target = (client.wrote_at + <int32_t>random_below(chance, w.count - 1)) % w.count     # anybody else
+        call.target = (client.wrote_at + <int32_t>random_below(chance, w.count - 1)) % w.count     # any other member
     call.deadline_ns = w.now_ns + patience(w, chance)
     return True
 
@@ -223,12 +223,12 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
             hint.value = event.b
     if event.status != STATUS_OK or (at < w.profile.readers and row.via == VIA_READ_INDEX):
         if event.incarnation != 0:
-            client.target = <int32_t>event.incarnation - 1      # told who leads
+            client.target = <int32_t>event.incarnation - 1      # follow the leader hint
         elif event.status != STATUS_OK:
             client.target = <int32_t>random_below(&client.chance, w.count)
     elif row.kind != OP_GET:
         client.wrote_at = <int32_t>row.member
-    # somebody who is refused does not come back at once
+    # a refused client waits before it tries again
     think(w, at, w.profile.refused_wait_ns if event.status == STATUS_FAIL else 0)
 
 

@@ -1,8 +1,8 @@
 """A simulated member whose leader decides: the real store and the real evaluator, in the place of the registers.
 
-Each write is an atomic write of commands of several types that say the same of one key: the number that the clients' history
-knows stands in a string, a hash and a sorted set, and is appended to a list, a set and a stream. A reader looks at several of
-them: an atomic write is seen as a whole or not at all.
+Each write is an atomic write of commands of several types that say the same of one key: the number that the clients'
+history knows stands in a string, a hash and a sorted set, and is appended to a list, a set and a stream. A reader reads
+several of them: an atomic write is seen as a whole or not at all.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
@@ -16,11 +16,11 @@ from tenure._store.store cimport Store
 
 # An empty store, for a process that starts. False without memory.
 cdef bint decider_begin(World* w, Member* m) noexcept nogil
-# Before the core of a process that ends is gone: nobody knows what becomes of what its clients have asked.
+# Call before freeing the core of a process that ends. Its clients' open requests get unknown outcomes.
 cdef void decider_end(World* w, Member* m) noexcept nogil
 
 cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attempt, int64_t now_ns) noexcept nogil
-# A request of somebody who is no client of the simulated world; takes it over.
+# Submits a request from a caller other than the simulated clients, and takes ownership of it.
 cdef void decider_ask(World* w, Member* m, Blob* request, const Caller* caller, int64_t now_ns) noexcept nogil
 cdef const Store* decider_store(const Member* m) noexcept nogil
 cdef const Journal* decider_journal(const Member* m) noexcept nogil     # of what it has applied
@@ -28,7 +28,8 @@ cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil 
 # After the core has heard what was applied, and at the end of each pass.
 cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil
 cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil
-cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil    # False: it was somebody else's
+# False: the read belongs to another caller
+cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil
 
 # The number of a key in the committed state.
 cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil

@@ -1,4 +1,4 @@
-"""See `decider.pxd`."""
+"""Runs the real store and evaluator in a simulated member, and turns client operations into store requests."""
 
 from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -40,7 +40,7 @@ from tenure._store.versions cimport versions_pin, versions_unpin
 import tenure._redis.commands.every  # no-cython-lint: the store knows them then
 
 cdef enum:
-    SLOW_STEP_NS = 300000           # a look at the clock, in a pass that is over soon
+    SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
     DUMP_BYTES = 1 << 16
     MOST_STEPS = 1000
     PASSING = 1                     # the database of keys that end by themselves
@@ -78,7 +78,7 @@ cdef StateMachine new_machine(Journal** journal) noexcept:
 
 cdef bint decider_begin(World* w, Member* m) noexcept nogil:
     cdef Decider* d
-    decider_end(w, m)               # of a process that never came to life
+    decider_end(w, m)               # of a process that never started
     d = <Decider*>calloc(1, sizeof(Decider))
     if d == NULL:
         return False

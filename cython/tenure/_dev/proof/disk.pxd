@@ -9,7 +9,7 @@ cdef void disk_schedule(World* w, Member* m) noexcept nogil        # starts a sy
 cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil       # how many of `writes` are durable now
 cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil          # how many of them survive
 cdef void disk_wipe(Member* m) noexcept nogil      # everything is gone; the process must be
-# Neither vote nor entry is durable: a voter of whom that is true lost its disk.
+# Whether no vote and no entry is durable. For a voter, that means a lost disk.
 cdef bint disk_is_blank(const Member* m) noexcept nogil
 cdef void disk_copy(World* w, Member* m) noexcept nogil    # in place of an earlier copy
 cdef void disk_put_back(World* w, Member* m) noexcept nogil        # the process must be gone

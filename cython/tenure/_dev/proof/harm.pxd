@@ -1,4 +1,4 @@
-"""Doing what a `Fault` says."""
+"""Injects a `Fault` into the simulated world."""
 
 from tenure._dev.proof.world cimport Event, Fault, World
 

@@ -1,4 +1,4 @@
-"""What befalls members, once it is decided: nothing here leaves anything to chance but a machine's first boot.
+"""Injects faults that are already fully specified. Only a machine's first boot is random here.
 
 A fault's end is always scheduled with its beginning, so that no run is left without a working cluster for good.
 """

@@ -132,7 +132,7 @@ from tenure._dev.proof.world cimport (
 )
 
 
-# ---- life
+# ---- lifecycle
 
 cdef bint host_start(World* w, Member* m) noexcept nogil:
     cdef RaftConfig config
@@ -361,7 +361,7 @@ cdef void tick(World* w, Member* m) noexcept nogil:
             observers_step(w, m, now)
     if (m.writes.size and w.now_ns - m.writes.data[0].queued_ns > w.profile.stall_limit_ns and m.raft.role == LEADER
             and guard_on(w.guards_off, GUARD_STALL)):
-        # The disk is dead or as good as dead, but heartbeats would go on: somebody else must lead.
+        # The disk is practically dead, but heartbeats would continue, so another member must lead.
         count(w, COUNT_DISK_STEP_DOWNS)
         world_input(w, INPUT_STEP_DOWN, m, 0, 0)
         raft_step_down(m.raft, now)

@@ -13,22 +13,22 @@ Python below `check`, and it never guesses: a bound that is hit yields UNDECIDED
 Four reductions keep the walk narrow. For each, why no linearizable history is lost:
 
 1. *Observers go at once.* A definite operation that leaves the value as it is (a read, a failed cas, a del of nothing)
-   and is legal now is placed now: take it out of its later place in any legal order and put it here; the values that
-   all others meet are unchanged, and it has been called and has not returned.
-2. *Unseen unknown effects are left out.* Let an unknown operation u be placed and the next change be blind (a set, or
-   an unknown del), with no observer between. Without u the same order is legal still. So of all legal orders take one
-   with the fewest unknown operations: there the effect of each is met by an observer or by a change that asks for it.
-   The search follows that order, and where reduction 1 has already placed the observers that it keeps behind u, the
-   search's own order is legal without u, against the choice of the fewest. Hence from a configuration whose last change
-   was an unknown operation that nobody met, no blind operation is placed. In the same way no unknown operation is
-   placed where it changes nothing, and unknown reads are dropped.
+   and is legal now is placed now: take it out of its later place in any legal order and put it here; the values that all
+   others meet are unchanged, and it has been called and has not returned.
+2. *Unseen unknown effects are left out.* Let an unknown operation u be placed and the next change be blind (a set, or an
+   unknown del), with no observer between. Without u the same order is legal still. So of all legal orders take one with
+   the fewest unknown operations: there the effect of each is met by an observer or by a change that asks for it. The
+   search follows that order, and where reduction 1 has already placed the observers that it keeps behind u, the search's
+   own order is legal without u, against the choice of the fewest. Hence from a configuration whose last change was an
+   unknown operation that no operation met, no blind operation is placed. In the same way no unknown operation is placed
+   where it changes nothing, and unknown reads are dropped.
 3. *Horizon.* By 2, an unknown operation is worth nothing after the last return of a definite operation to which its
    effect could be shown. It is dropped when that instant lies before its call, and forgotten at that instant otherwise;
    this is what makes unknown writes of unique values free. What could be shown to another unknown operation is kept
    without end.
-4. *Twins.* Unknown operations with equal arguments never return and are interchangeable once called, so of those the
-   one called first is placed first. Texts that nobody else mentions are all one text for this purpose: no operation
-   of the key can tell them apart.
+4. *Twins.* Unknown operations with equal arguments never return and are interchangeable once called, so of those the one
+   called first is placed first. Texts that no other operation mentions are all one text for this purpose: no operation of
+   the key can tell them apart.
 """
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -483,7 +483,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
     cdef int64_t state = word_absent()
     cdef int64_t after = 0
     cdef int64_t next_state = 0
-    cdef bint unmet = False   # the last change was an unknown operation whose effect nobody has met yet
+    cdef bint unmet = False   # the last change was an unknown operation whose effect is not observed yet
     cdef bint met
     cdef Event* event
     cdef Item* item

@@ -483,7 +483,7 @@ cdef void apply_steps(const World* w, const State* s, int i, Steps* steps) noexc
 
 
 cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
-    """A leader applies a change: who left is forgotten (H18), and the word is computed anew (H16)."""
+    """A leader applies a change: removed members are forgotten (H18), and the lease is recomputed (H16)."""
     cdef Member* m = &n.members[i]
     cdef LogEntry c = configuration(n, m)
     cdef int p
@@ -574,7 +574,7 @@ cdef void timeout_now_steps(const World* w, const State* s, int i, int term, Ste
 
 
 cdef void restart_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A crash and a start. Who forgot its promise waits out the longest that it can have made (H04)."""
+    """A crash and a restart. The member has forgotten its promise, so it waits out the longest possible one (H04)."""
     cdef const Member* m = &s.members[i]
     cdef Member* r
     cdef State* n
@@ -688,7 +688,7 @@ cdef void membership_steps(const World* w, const State* s, int i, Steps* steps) 
 
 
 cdef void wipe_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A member starts in an empty directory under its old name. Only who provably never joined need not wait (H04)."""
+    """A member restarts with an empty directory under its old id. It must wait unless it provably never joined (H04)."""
     cdef State* n
     if s.restarts != 0 and without(w, GAP_H04_WIPED):
         n = successor(steps, s, WIPE, i)
@@ -817,7 +817,7 @@ cdef bint model_successors(const World* w, const State* s, Steps* steps) noexcep
 
 
 cdef void model_start(const World* w, State* s) noexcept nogil:
-    """Member 0 leads term 1, whose first entry everybody has applied: it is index 0 here. Nobody has promised anything."""
+    """Member 0 leads term 1, whose first entry (index 0 here) all members have applied. There are no promises yet."""
     cdef unsigned int members = w.voters | w.learners
     cdef int i
     memset(s, 0, sizeof(State))

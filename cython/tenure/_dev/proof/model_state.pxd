@@ -1,10 +1,12 @@
 """What a state of the lease model consists of: plain structs, compared and hashed byte by byte. No code.
 
-The model is an abstraction written from the contract, not from the core: `docs/model.md` says what stands for what.
-Time. Nothing holds an instant; everything that ends holds what is *left of it on the clock of the member that waits*, 0 when it
-has ended. One step of true time moves each member's clock by SLOW or FAST, the extremes of a clock that is wrong by r = 1/8.
-A promise lasts `steps` times FAST, and so a lease that may rest on it `steps` times SLOW: D (1 - r) / (1 + r).
-Members are numbered from 0; a set of them is a mask of bits; a field that may name nobody holds the number plus one.
+The model is written from the rules, not from the core. `docs/model.md` explains what it abstracts.
+
+No field holds an instant. A deadline is the time left on the clock of the member that waits for it, or 0 once it has
+passed. One step of true time advances each clock by SLOW or FAST, the extremes for a rate error of r = 1/8. A promise
+lasts `steps` times FAST, so a lease lasts `steps` times SLOW: D (1 - r) / (1 + r).
+
+Members are numbered from 0, and a set of them is a bit mask. A field that may be empty holds the number plus one.
 """
 
 from libc.stdint cimport uint8_t, uint16_t, uint64_t
@@ -85,7 +87,7 @@ cdef enum Kind:         # of a step from a state to the next; a, b and c of `Act
     TIMEOUT_NOW             # a gets that of term b
     RESTART                 # a
     PERSIST                 # a: the bound of its promises is durable
-    PROPOSE                 # a; b: the change, c: whom
+    PROPOSE                 # a; b: the change, c: its member
     LEAVE                   # a
     FORGET                  # a
     CAPTURE                 # a
@@ -116,7 +118,7 @@ ctypedef struct Peer:       # a leader's view of one member, all of it of the le
 ctypedef struct Member:
     # On disk
     uint8_t term
-    uint8_t voted           # in this term, for anybody
+    uint8_t voted           # in this term, for any candidate
     uint8_t length          # of the log
     uint8_t durable_commit  # what is certain to be found after a crash
     uint8_t bound_durable   # the bound of what it promises (H04)
@@ -125,7 +127,7 @@ ctypedef struct Member:
     uint8_t commit
     uint8_t applied
     uint8_t role
-    uint8_t grants          # candidate: who voted for it
+    uint8_t grants          # candidate: the members that voted for it
     uint8_t release_term    # candidate: the term whose leader released it to campaign, or 0
     uint8_t own_index       # leader: its first entry of this term
     uint8_t cleared         # leader: the word was cleared for the rest of the term
@@ -140,7 +142,7 @@ ctypedef struct Member:
     uint8_t late_term
     uint8_t late_current    # the word's generation is still the one it was computed under
 
-ctypedef struct Broadcast:  # the latest append of one term's leader: delivered to anybody it was sent to, at any later time, in
+ctypedef struct Broadcast:  # the latest append of one term's leader: delivered to any of its receivers, at any later time, in
     uint8_t sent            # any part, any number of times, or never
     uint8_t sender
     uint8_t recipients
@@ -152,12 +154,12 @@ ctypedef struct Broadcast:  # the latest append of one term's leader: delivered 
 ctypedef struct State:
     Member members[4]
     Broadcast broadcasts[3]     # of term i + 1
-    uint8_t timeout_now[3]      # of term i + 1: whom it was sent to; delivered at any later time, or never
+    uint8_t timeout_now[3]      # of term i + 1: its receivers; delivered at any later time, or never
     LogEntry base               # the configuration of the beginning
     uint8_t writes, restarts, transfers, changes            # how many more there may be
     uint8_t reader, reader_at, reader_floor, reader_index   # one call of the fence: phase 0 none, 1 begun, 2 half done
-    # What nobody in the system knows
-    uint8_t shown               # the highest index that anybody ever applied
+    # Ghost state, which no member can see
+    uint8_t shown               # the highest index that any member ever applied
     uint8_t stale               # a read returned less than was shown when it was called
     uint8_t diverged            # two entries at one index were committed
     uint8_t chosen_length       # every entry that a leader ever knew to be committed

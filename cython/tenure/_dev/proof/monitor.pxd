@@ -1,4 +1,4 @@
-"""The invariants, checked at every step of the simulation. It looks at everything and changes nothing but its own records."""
+"""The monitor checks the invariants at every step of a simulation. It changes only its own records."""
 
 from libc.stdint cimport uint64_t
 
@@ -13,7 +13,7 @@ cdef void monitor_install(World* w, Member* m, const Snapshot* snapshot) noexcep
 # Before a message reaches the core.
 cdef void monitor_step(World* w, const Member* m, const Message* message) noexcept nogil
 cdef void monitor_send(World* w, Member* m, const Message* message) noexcept nogil
-# After every event: who holds a valid lease, and whether that is safe.
+# After every event: checks that every valid lease is safe.
 cdef void monitor_leases(World* w) noexcept nogil
 # A reader found the lease valid.
 cdef void monitor_lease_read(World* w, Member* m) noexcept nogil

@@ -2,12 +2,12 @@
 
 Leases (the contract's three, at every true instant):
     1. never two members with a valid lease;
-    2. never an entry of a higher term known to be committed by anybody while a lower term's lease is valid;
+    2. never an entry of a higher term known to be committed by any member while a lower term's lease is valid;
     3. a valid lease's holder has applied whatever any state machine has applied (hence: acknowledged or shown).
 What a reader does with them: a read is served from a lease only where 3 holds.
 Raft: one leader a term; every member commits and applies the same entries in the same order; a new leader has every entry
 known to be committed; a leader commits only what a majority has on disk; a member's promise never shrinks.
-A ReadIndex read is answered with an index that covers what anybody had applied when it was asked for.
+A ReadIndex read is answered with an index that covers what any member had applied when it was asked for.
 Rule 6: while leases are asked for, no message carries a commit index above its sender's applied index.
 Rule 12: a member has applied whatever any member had applied before its clock showed `fresh_ns`.
 
@@ -104,7 +104,7 @@ cdef uint64_t chained(uint64_t before, uint64_t term, uint64_t operation) noexce
 
 
 cdef void monitor_commit(World* w, Member* m) noexcept nogil:
-    """Compare newly committed entries with what anybody committed at those indexes."""
+    """Compare newly committed entries with what any member committed at those indexes."""
     cdef Raft* r = m.raft
     cdef const Entry* entry
     cdef Committed record
@@ -209,7 +209,7 @@ cdef void monitor_transfer(World* w, Member* m, uint64_t target) noexcept nogil:
 
 
 cdef void end_transfers(World* w, const Member* leader) noexcept nogil:
-    """A transfer ends with the next leader: its target, or somebody else, the one who began it included."""
+    """A transfer ends with the next leader, whether that is its target, its initiator or another member."""
     cdef int32_t i
     for i in range(w.count):
         if w.members[i].transferring and leader.raft.term > w.members[i].transfer_term:

@@ -1,9 +1,9 @@
-"""Every message meets its own fate, drawn when it is sent; random delays reorder. A held message comes seconds later, long
-after what it answers; a blocked direction loses what is sent into it.
+"""The simulated network. Each message's fate is drawn when it is sent, and random delays reorder messages. A held message
+arrives seconds later. A blocked direction loses everything sent into it.
 
-A message's chance hangs on its link and its number there alone. In a replay only what was recorded befalls messages: the first
-of the recorded type that leaves on the recorded link at the recorded time or later, so that it is the same one even when
-other messages are left out.
+A message's random draws depend on its link and its number there alone. In a replay only what was recorded befalls
+messages: the first of the recorded type that leaves on the recorded link at the recorded time or later, so that it is the
+same one even when other messages are left out.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

@@ -1,4 +1,4 @@
-"""See `observers.pxd`."""
+"""Simulated watchers, lock holders and bank tellers, and the checks on what they observe."""
 
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
@@ -241,7 +241,7 @@ cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcep
 
 
 cdef void teller_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
-    """Looks at the bank as this member has it, and asks it to carry out what was decided at another."""
+    """Reads the bank at this member, and submits a transaction that was prepared at another."""
     cdef const Store* store = decider_store(m)
     cdef const char* base = store.versions.base
     cdef Blob* request = w.transfer

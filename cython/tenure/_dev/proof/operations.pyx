@@ -1,5 +1,6 @@
-"""An operation is opened when its client calls, and finished once: by an answer, or by the client's own patience. An
-unknown outcome stays unknown: it is never folded into a failure, which is a claim that nothing happened or ever will."""
+"""Records client operations. Each is opened by its call and finished once, by an answer or a timeout. An unknown outcome
+is never recorded as a failure, which would claim that it had no effect.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset

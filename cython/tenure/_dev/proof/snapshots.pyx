@@ -2,8 +2,8 @@
 them to members whose entries are gone. The host of such a member keeps the core's message back until the file is here, durable
 and loaded; then the core hears of it as if it had just come. A sender that sees no progress begins anew.
 
-What a snapshot holds follows from its index alone, so the world keeps one copy for all. Two members whose snapshots of one
-index differ have diverged: that is a violation. Files that nobody refers to are forgotten, but for the latest: a message that
+What a snapshot holds follows from its index alone, so the world keeps one copy for all. Two members whose snapshots of
+one index differ have diverged: that is a violation. Unreferenced files are forgotten, but for the latest: a message that
 names a forgotten one is as good as lost.
 """
 
@@ -43,7 +43,7 @@ from tenure._dev.proof.world cimport (
 )
 
 cdef enum:
-    KEPT = 32           # snapshots that nobody refers to
+    KEPT = 32           # unreferenced snapshots
 
 
 cdef StoredSnapshot* find(World* w, uint64_t index) noexcept nogil:

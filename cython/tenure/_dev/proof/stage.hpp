@@ -6,7 +6,7 @@ namespace tenure {
 
 struct StageClock {
     int64_t now_ns = 0;         // of timeouts and waits
-    int64_t step_ns = 0;        // how long a look at it takes: where that is much, a pass is over soon
+    int64_t step_ns = 0;        // how long a clock reading takes; a large value ends a pass early
 };
 
 inline thread_local StageClock stage_clock;

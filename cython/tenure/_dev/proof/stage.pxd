@@ -59,5 +59,5 @@ cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil
 cdef void stage_answer(Member* m) noexcept nogil
 # False: the ReadIndex is none of the evaluator's.
 cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil
-# The process ends, or its state is replaced: nobody knows what becomes of what is on its way.
+# The process ends or its state is replaced: everything in flight gets an unknown outcome.
 cdef void stage_forget(Member* m) noexcept nogil

@@ -1,4 +1,4 @@
-"""See `stage.pxd`. What the host's member does for an evaluator, over the proof build of the core."""
+"""A stand-in for the host's member, so that the real evaluator can run on the proof build of the core."""
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset

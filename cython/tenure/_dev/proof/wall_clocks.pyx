@@ -1,4 +1,4 @@
-"""See `wall_clocks.pxd`.
+"""Simulates wall clocks that jump, and checks that the group's time ignores them.
 
 A wall clock is true time, a small difference between machines, and a step that stands until the next one. The group's time must
 pass like true time under every leader: as fast as clocks may be off, and behind by what a message may be old when its receiver

@@ -1,12 +1,13 @@
 """The simulated world: true time, events, members' clocks, disks and logs, clients, and the one source of randomness.
 
-Plain structs that every module of the simulator works on; one thread owns a world. Everything in it follows from the seed:
-events are ordered by (true time, order of creation) and nothing looks at an address, a hash or the machine's clock.
+Plain structs that every module of the simulator works on; one thread owns a world. Everything in it follows from the
+seed: events are ordered by (true time, order of creation) and nothing depends on an address, a hash or the machine's
+clock.
 
-Chance comes from many small splitmix64 streams, each named by what it decides: one of the faults, one of each client, each
-operation, each message of a link, each process. So a decision that is left out of a replay changes what follows from it and
-nothing else. What is worth leaving out is recorded, if asked for: faults (`Fault`), calls (`Call`) and what befell messages
-(`Fate`). A world that was given such a record draws none of these three.
+Randomness comes from many small splitmix64 streams, each named by what it decides: one of the faults, one of each client,
+each operation, each message of a link, each process. So a decision that is left out of a replay changes what follows from
+it and nothing else. What is worth leaving out is recorded, if asked for: faults (`Fault`), calls (`Call`) and what befell
+messages (`Fate`). A world that was given such a record draws none of these three.
 
 Layers, lowest first: world, monitor, network, operations, stage, evaluator, decider, machine, user, disk, answers, snapshots,
 host, requests, changes, clients and faults, simulator.
@@ -291,7 +292,7 @@ cdef struct StoredSnapshot:
 ctypedef StoredSnapshot* StoredSnapshotPointer
 
 cdef struct Fault:
-    # A decision to do harm, with everything that chance had to say about it.
+    # A fault, with all its random choices made.
     int64_t at_ns
     int64_t from_ns         # beginning of a cut network, where it differs
     int64_t until_ns
@@ -300,12 +301,12 @@ cdef struct Fault:
     int64_t reading_ns      # of the clock after a reboot; 0 = the machine stays up
     int32_t kind            # FaultKind
     int32_t member          # position
-    int32_t other           # position of the other end, or of the target; -1 = everybody
+    int32_t other           # position of the other end, or of the target; -1 = all members
     int32_t direction       # 0 both, 1 nothing leaves, 2 nothing arrives
 
 cdef struct Call:
-    # A decision of a client: what it asks, whom and when.
-    int64_t id              # number of the operation in the recorded run: names its stream of chance
+    # A client's call: its request, target and time.
+    int64_t id              # number of the operation in the recorded run; seeds its random stream
     int64_t client
     int64_t at_ns
     int64_t deadline_ns
@@ -556,7 +557,7 @@ cdef enum:
     WATCHERS = 2
 
 cdef struct Holder:
-    # Somebody who wants the lock now and then; see observers.pxd.
+    # A client that takes the lock from time to time; see observers.pxd.
     int32_t does
     bint asks                       # a request is under way
     uint64_t name                   # drawn anew for each time
@@ -587,13 +588,13 @@ cdef struct World:
     int64_t blocked_from_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
     int64_t blocked_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
     uint64_t sent[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]     # messages, ever
-    Vec[StoredSnapshotPointer] snapshots        # every snapshot that anybody took, by index
+    Vec[StoredSnapshotPointer] snapshots        # the snapshots of all members, by index
     Vec[Client] clients
     Vec[Row] history
     Vec[Register] hints     # by key: what a client saw last, so that a CAS has a chance
     int64_t epoch           # of the keys
     int64_t epoch_asked     # operations in it
-    int64_t epoch_unknown   # writes in it whose outcome nobody knows
+    int64_t epoch_unknown   # writes in it with unknown outcome
     int64_t operations_wanted
     int64_t operations_open
     int64_t finished_ns     # true time of the last operation that ended well
@@ -603,11 +604,11 @@ cdef struct World:
     uint64_t next_read_id
     # monitor
     bint monitoring
-    Vec[Committed] committed        # [index - 1], known to be committed by anybody
+    Vec[Committed] committed        # [index - 1], known to any member to be committed
     Vec[uint64_t] leaders           # [term]
     uint64_t max_applied
     bint founder_lost_disk  # before anything was founded, which may happen once
-    uint64_t max_changed            # index of the last change of the membership that anybody applied
+    uint64_t max_changed            # index of the last membership change that any member applied
     uint64_t max_committed_term
     Vec[Violation] violations
     bint stopped
@@ -632,7 +633,7 @@ cdef struct World:
     # observers
     uint64_t observers_chance
     Holder holders[HOLDERS]
-    uint64_t highest_token          # of the lock, and when somebody was told it
+    uint64_t highest_token          # of the lock, and when a holder received it
     int64_t highest_told_ns
     Watcher watchers[WATCHERS]
     Blob* transfer                  # a transaction on its way to the leader; null: none
@@ -644,7 +645,7 @@ cdef struct World:
 
 cdef enum:
     # In the place of a guard: not a guard of anything, but a host's bug that nothing except the bound on liveness can find.
-    PLANTED_LOST_WAKEUP = 40        # nobody is told of the end of a sync that stalled
+    PLANTED_LOST_WAKEUP = 40        # the end of a stalled sync is never reported
 
 
 cdef inline uint64_t random_next(uint64_t* stream) noexcept nogil:
@@ -723,12 +724,12 @@ cdef inline void count(World* w, int kind) noexcept nogil:
 
 
 cdef inline bint world_calm(const World* w) noexcept nogil:
-    """Nothing has ended well for so long that the world is left alone until something does."""
+    """Whether no operation has succeeded for so long that faults pause until one does."""
     return w.profile.calm_after_ns > 0 and w.now_ns - w.finished_ns > w.profile.calm_after_ns
 
 
 cdef inline bint world_stuck(const World* w) noexcept nogil:
-    """And nothing has since, although nobody did any harm for `liveness_ns`."""
+    """Whether still no operation has succeeded after `liveness_ns` without faults."""
     return (w.now_ns - w.finished_ns > w.profile.calm_after_ns + w.profile.liveness_ns
             and w.now_ns - w.harmed_ns > w.profile.liveness_ns)
 

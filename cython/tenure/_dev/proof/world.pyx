@@ -1,4 +1,4 @@
-"""The event heap, the trace ring and the life of a world. See `world.pxd`."""
+"""Creates and frees a simulated world, and implements its event heap and trace ring."""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc

@@ -1,4 +1,4 @@
-"""Python's view of changes of membership: see `changes.pyx`."""
+"""Declares the Python view of membership changes, for tests."""
 
 from libc.stdint cimport uint64_t
 

@@ -1,4 +1,4 @@
-"""Python's view of one member of the pure core: see `node.pyx`."""
+"""Declares `RawNode`, one member of the Raft core as a Python object."""
 
 from tenure._core.lease cimport Lease
 from tenure._raft.state cimport Raft

@@ -496,7 +496,7 @@ cdef class RawNode:
         check(self.raft, raft_step_down(self.raft, now_ns))
 
     def note_word(self, uint64_t term, uint64_t index, int64_t now_ns) -> None:
-        """Somebody remembers that this member acknowledged the entry there."""
+        """Report that a peer remembers this member acknowledging that entry."""
         check(self.raft, raft_note_word(self.raft, term, index, now_ns))
 
     def tell_wall(self, int64_t wall_ns, int64_t now_ns) -> None:
@@ -773,7 +773,7 @@ def describe_entries(entries) -> str:
 
 
 def committed_index(acked, voters, outgoing=()):
-    """The greatest index that a majority (of both halves) acknowledged, by `acked`; None when nobody is asked."""
+    """The greatest index that a majority (of both halves) acknowledged, by `acked`; None without voters."""
     cdef int64_t values[MAX_MEMBERS]
     cdef int64_t index = INT64_MAX
     cdef int32_t count

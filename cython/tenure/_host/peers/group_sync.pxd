@@ -1,8 +1,8 @@
-"""The further groups of a host have the members of its own one; see `group_sync.pyx`. The loop's thread."""
+"""Keeps the membership of a host's other groups in sync with its first group. Loop thread only."""
 
 from libc.stdint cimport int64_t
 
 from tenure._host.member cimport Member
 
-# Now and then, for a member `m` of a further group; `own` is that of the host's own group.
+# Call periodically for each member `m` of another group. `own` is the first group's member.
 cdef void group_sync_tick(Member* m, const Member* own, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

@@ -1,14 +1,14 @@
-"""Who belongs to a host's further groups: everybody who belongs to its own one.
+"""Group sync: gives each of a host's groups the same members as its first group.
 
-People, and the rules for lost disks, change the host's own group. The leader of another group brings its configuration into
-line with that, one committed change after the other:
+Operators and the rules for lost disks change only the first group. The leader of every other group follows it, one
+committed change at a time:
 
-    somebody is new there:       he is a learner here
-    all to be voters caught up:  every other difference at once, through a joint configuration
+1. A new member of the first group is added as a learner.
+2. When all future voters have caught up, one joint change applies the remaining differences.
 
-Each group changes by its own log alone, so this decides nothing about safety. A host that was away may still have an old
-configuration of its own group, and would undo what others did; so it must have heard of a leader there, and a difference must
-have lasted for SETTLE_NS.
+Each group changes through its own log, so safety does not depend on this. A host that was down may have an outdated
+configuration of the first group, and would undo others' changes. So it must know that group's leader, and the difference
+must have lasted SETTLE_NS.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -59,7 +59,7 @@ cdef bint has_caught_up(const Member* m, uint64_t id) noexcept nogil:
 
 
 cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, ConfChange* change) noexcept nogil:
-    """The first of `ids` that is nobody here yet becomes a learner. False: all are known."""
+    """Add the first of `ids` that is not a member yet as a learner. False if all are members."""
     cdef int32_t i
     for i in range(count):
         if not is_tracked(c, ids[i]):
@@ -69,7 +69,7 @@ cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, C
 
 
 cdef void all_differences(const Member* m, const Configuration* to, ConfChange* change) noexcept nogil:
-    """None while somebody who is to vote lacks too much."""
+    """Collect the remaining changes, or none while a future voter lags too far."""
     cdef const Configuration* c = &m.raft.configuration
     cdef int32_t i
     for i in range(to.voters_count):

@@ -1,4 +1,4 @@
-"""Who this host is, and how that changes while it runs. The loop's thread; owns nothing that it points to."""
+"""This host's member id and start counter, which can change at run time. Loop thread only; its pointers are borrowed."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -19,11 +19,11 @@ cdef struct Identity:
     PeerLinks* neighbours
     PeerInfos* acquaintances
     Snapshotter* snapshotter
-    uint64_t start_counter      # what it says in handshakes
-    uint64_t wanted_id          # what its directory is to say next; both 0: nothing
+    uint64_t start_counter      # the value sent in handshakes
+    uint64_t wanted_id          # the values to write to the directory next; both 0: none
     uint64_t wanted_starts
-    uint64_t called             # the id by which a group calls a host that knows only its settings; 0: none
-    bint writing                # the snapshot thread is at it
+    uint64_t called             # the id under which peers dial this blank host; 0: none
+    bint writing                # the snapshot thread is writing the identity file
     int64_t retry_ns            # CLOCK_MONOTONIC: not before
 
 # A handshake was refused, here or there.

@@ -1,17 +1,16 @@
-"""Who this host is, and how that changes while it runs (lease rules 10 and 11, H28).
+"""Changes this host's member id and start counter at run time (lease rules 10 and 11, H28).
 
     (member id, start counter) in handshakes = in the directory, where every change of it is durable first
 
-**A later start is known elsewhere.** The directory is an older copy, or a new one under an old id. The refusal says what
-this member acknowledged in its later life, which the core notes durably. If that life is over, this one goes on behind it: it
-counts itself as a start later than the one that is known. If it is not over, two processes run on copies of one directory:
-the other is the member, and this one waits for its end.
+**A peer knows a later start.** The directory is an old copy, or a new one under an old id. The refusal says what the
+later incarnation acknowledged, and the core records that durably. If that incarnation has ended, this host continues with
+a higher start counter. If not, two processes run on copies of one directory: the other one is the member, and this one
+waits until it ends.
 
-**A new id.** A voter that lost its disk is given one by its group's leader, in place: it is blank, so nothing of what it was
-has to be carried over.
+**A new id.** The leader assigns one to a voter that lost its disk. The host is blank, so it has no state to carry over.
 
-**A name that is called.** The settings may say an id that was given up long ago, of a disk lost before. A blank host whose id
-the group no longer counts, but whom it dials by another, was that other.
+**An id that peers dial.** The settings may still name an id that was retired after an earlier lost disk. If the group no
+longer knows a blank host's id but dials it under another, the host takes that one.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -38,7 +37,7 @@ cdef enum:
 
 
 cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogil:
-    """Whether `host`, which does not count this one under its id, may mean it by another."""
+    """Whether `host`, which does not know this host's id, may be dialling it under another id."""
     cdef const PeerInfo* one = peer_info_of(i.acquaintances, host)
     return (
         to != 0 and to != i.member.id and raft_is_blank(i.member.raft) and i.wanted_id == 0
@@ -70,7 +69,7 @@ cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexc
 
 
 cdef void rename(Identity* i, uint64_t id, int64_t now_ns) noexcept nogil:
-    """Blank as the host is, none of its members has anything that would have to be carried over."""
+    """Give all of this host's members the new id. They are blank, so there is no state to carry over."""
     cdef Member* m
     cdef size_t k
     if raft_rename(i.member.raft, id, now_ns) != OK:
@@ -89,9 +88,9 @@ cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now
     if id != i.member.id:
         rename(i, id, now_ns)
     i.start_counter = start_counter
-    own = i.neighbours.roster.own           # it is found where it was; its claim to that place is a new one
+    own = i.neighbours.roster.own           # same address, claimed again under the new id
     roster_claim(&i.neighbours.roster, id, start_counter, own.address, strlen(own.address))
-    peer_info_forget(i.acquaintances)   # what they said was said to somebody else
+    peer_info_forget(i.acquaintances)   # the peer info refers to the old id
     transport_set_identity(i.transport, i.member.id, start_counter)
 
 
@@ -103,7 +102,7 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
         return
     if i.member.raft.failed != OK or i.member.writes_in_flight or raft_has_ready(i.member.raft):
-        return      # the word that was noted is durable before anybody lets this start in
+        return      # the lost acknowledgement must be durable before any peer admits this start
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return

@@ -1,4 +1,4 @@
-"""Keeps the transport in line with roster and configurations. The loop's thread; the opener before it."""
+"""Keeps the transport's peers in line with the roster and the configurations. Loop thread only, once it runs."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -19,32 +19,32 @@ cdef struct PeerLinks:
     Roster roster
     uint64_t seen_revision      # of the roster, when the transport was last brought in line
     bint reconfigured           # a configuration has changed since
-    Vec[RosterEntry] given      # where peers are by this member's own settings
-    Vec[RosterEntry] heard      # what peers said of themselves when they were met last
+    Vec[RosterEntry] given      # the peers' addresses from this member's settings
+    Vec[RosterEntry] heard      # the addresses that peers last announced themselves
     Vec[uint64_t] dialled       # the peers that the transport has
     Vec[Leaving] leaving        # those of them that are in no configuration, not any more or not yet
     int64_t tell_at_ns
 
-# After apply: connects to who is new, forgets after a while who has left. True: something is different, and is to be reported.
+# After apply: connects to new members, and drops removed ones after a delay. True: there is a change to report.
 cdef bint links_follow(
     PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
 # Now and then: greets the peers anew.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
-# A peer was reached: it learns first what `m` says to it, and who is where; it may not know whom it hears from.
+# A peer was reached: send it the greeting and the roster first, because it may not know this host.
 cdef void links_greet(
     const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
-# This host is another member from now on.
+# This host has a new member id.
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
 cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
-# Dials a host for a few seconds, to hear who it is.
+# Dials a host for a few seconds, to learn its identity.
 cdef void links_meet(
     PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
 # A roster came from `host`, a peer or a stranger; of this member's own group, as far as either has one.
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
-# The settings say that a peer is there, too. False without memory.
+# Adds a peer's address from the settings. False without memory.
 cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil
-# How it goes with each peer, for `decode_peers`; null without memory.
+# The state of each peer's connection, for `decode_peers`; null without memory.
 cdef Blob* links_peers(
     const PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
 cdef void links_release(PeerLinks* n) noexcept nogil

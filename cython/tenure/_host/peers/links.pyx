@@ -1,13 +1,10 @@
-"""PeerLinks: whom this host is connected to.
+"""`PeerLinks`: decides which peers this host connects to, and at which addresses.
 
-    peers of the transport = everybody, this host excepted, whom the roster has an address of
-                             + who was removed, as long as a configuration here names it, and LEAVE_NS more
+The peers are all other members with an address in the roster. A removed member stays a peer while a configuration here
+names it, and for LEAVE_NS more.
 
-Who was removed is heard and answered a little longer: it learns of its removal from the append that commits it. Who is in the
-roster but in no configuration here yet is connected all the same: it may lead, and have to tell a member that has just
-joined, or whose log is far behind, everything. A peer is told the roster as soon as it is reached, when something has changed,
-and every TELL_EVERY_NS: a member that was away while everybody it knew was replaced learns from it whom it hears. Nothing here
-decides about membership: a peer that no configuration names is not asked for anything.
+That delay lets a removed member learn of its removal from the append that commits it. A member that is in the roster but
+in no local configuration is connected too: it may be the leader of a host that has just joined or lags far behind.
 
 A peer is looked for in turn where the roster says, where it said itself when it was met last, and where this member's settings
 say. One of these being wrong costs a dial, not the peer: a liar's roster, an address that leads nowhere from here, a file that
@@ -100,7 +97,7 @@ cdef bint is_dialled(const PeerLinks* n, uint64_t id) noexcept nogil:
 
 
 cdef uint32_t add_place(Destination* places, uint32_t count, const RosterEntry* entry) noexcept nogil:
-    """The new count; the same when the place is none, or known."""
+    """Add an address unless it is empty or already listed. Returns the new count."""
     cdef Destination* place = &places[count]
     cdef uint32_t i
     if entry == NULL or entry.address[0] == 0 or count == ROUTE_PLACES:
@@ -171,7 +168,7 @@ cdef void links_meet(
     guest.until_ns = monotonic_ns + LEAVE_NS
     memset(&one, 0, sizeof(one))
     roster_set(&one, id, 0, 0, address, size)
-    # Who is dialled already, because somebody's settings name it, may be looked for elsewhere.
+    # A host that is already dialled because settings name it may now have another address.
     if one.entries.size == 1 and (is_dialled(n, id) or n.leaving.push(guest)):
         connect(n, t, &one.entries.data[0])
     roster_release(&one)
@@ -251,7 +248,7 @@ cdef void links_greet(
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
     cdef size_t i
     n.self_id = id
-    n.seen_revision = 0     # who it was is a peer now, until the group forgets him
+    n.seen_revision = 0     # the old id is a peer now, until the group removes it
     for i in range(n.dialled.size):
         if n.dialled.data[i] == id:
             transport_remove_peer(t, id)
@@ -268,7 +265,7 @@ cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil:
 
 
 cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
-    """What a host says of itself; the roster may know better, or believe somebody else."""
+    """Record the address that a host announces for itself. The roster may have another."""
     cdef const RosterEntry* known = roster_find(&n.roster, word.id)
     cdef size_t at = 0
     while at < n.heard.size and n.heard.data[at].id != word.id:
@@ -284,8 +281,8 @@ cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
 
 
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil:
-    # What is malformed changes nothing. The sender knows the cluster's identity, and is trusted no further. Who is in
-    # another group, or waits to be let in, is nobody to look for; but where a member says itself that it is, it may be.
+    # A malformed roster changes nothing. The sender knows the cluster's id and is trusted no further. Hosts of another
+    # group, or not yet added, are not dialled. But a member's claim about its own address is worth trying.
     cdef Roster told
     cdef const RosterEntry* word
     memset(&told, 0, sizeof(told))
@@ -293,7 +290,7 @@ cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t si
         if of_own_group:
             roster_merge(&n.roster, bytes, size)
         word = roster_find(&told, host) if of_own_group or roster_find(&n.roster, host) != NULL else NULL
-        # Without the number of a start it is no claim: only what its settings once said, of a host that tells nobody.
+        # Without a start number it is not a claim, only the configured address of a host that does not announce its own.
         if word != NULL and word.address[0] != 0 and word.start != 0:
             hear(n, word)
     roster_release(&told)
@@ -355,8 +352,7 @@ cdef void links_release(PeerLinks* n) noexcept nogil:
 # ---- edge
 
 def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, str | None, bool]]:
-    """(member, host, port, whether it is connected, for how many nanoseconds that is so, what is in the way, and whether that
-    concerns the group)."""
+    """Return (id, host, port, connected, nanoseconds in that state, trouble, whether it belongs) for each peer."""
     cdef PeerReport report
     cdef Py_ssize_t at = 0
     cdef list found = []

@@ -1,14 +1,12 @@
-"""What hosts say of each other, so that a host that does not belong, waits or is refused can tell its operator why.
+"""Collects what hosts report about each other, so that a waiting or refused host can tell its operator why.
 
-The core judges every message by itself (`_raft/admission.pyx`). But members that no message passes between must hear of each
-other too: a newcomer whose address was written into a file and nowhere else, a member that was removed, one that was begun
-anew. So the first frame after each handshake says which group the greeter belongs to and what it counts the other as. Nothing
-here decides what is voted or stored:
+The core checks every message itself (`_raft/admission.pyx`). But some hosts exchange no Raft messages: a new one that is
+only listed in a settings file, a removed one, or one that founded a separate group. So the first frame after each
+handshake names the sender's group and the role that it attributes to the receiver. Nothing here affects votes or storage:
 
     situation = f(blank, what those whose group began count this member as, what the core waits for)
 
-Everything that a person should know is one report, a few hundred bytes, made and compared every LOOK_NS; Python's side asks for
-it when it is another than before.
+The result is one report of a few hundred bytes, rebuilt every LOOK_NS. Python fetches it when it changes.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -27,10 +25,10 @@ cdef enum:
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
-    START_NS = 1000000000       # founders that are started together are not worth a word
+    START_NS = 1000000000       # founders that start together need no notice
 
 
-# ---- who said what
+# ---- greetings and refusals
 
 cdef size_t place_of(const PeerInfos* a, uint64_t id) noexcept nogil:
     cdef size_t at = 0
@@ -45,7 +43,7 @@ cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogi
 
 
 cdef PeerInfo* meet(PeerInfos* a, uint64_t id) noexcept nogil:
-    """Null when there is no room: then it is not remembered."""
+    """Find or add a host's record. Null if the table is full."""
     cdef size_t at = place_of(a, id)
     cdef PeerInfo new
     if at == a.all.size or a.all.data[at].id != id:
@@ -249,8 +247,9 @@ cdef void put(Vec[char]* out, const void* bytes, size_t size) noexcept nogil:
 
 
 cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
-    """That a host which comes back on another directory is refused until its former life is certainly over, and one that joins
-    until it is let in, is no news."""
+    """Hide refusals that are normal for a moment: of a host that returns with another directory, until its earlier
+    incarnation has certainly ended, and of a joining host, until it is added.
+    """
     if clock_monotonic_ns() - since_ns < PASSING_NS and (
             code == REFUSAL_STALE or code == REFUSAL_DUPLICATE or (here and code == REFUSAL_MEMBER)):
         return REFUSAL_NONE
@@ -284,7 +283,7 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
     if situation == FOUNDS and clock_monotonic_ns() - a.began_ns > START_NS:
         count = <uint16_t>raft_missing_founders(m.raft, missing)
     if situation == FOUNDS and count == 0:
-        situation = BELONGS         # everybody is there: it is a matter of moments
+        situation = BELONGS         # all founders are up, so the group is about to start
     if not out.reserve(5 + 8 * <size_t>count + 32 * a.all.size):
         return False
     out.size = 0

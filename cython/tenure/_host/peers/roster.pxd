@@ -1,4 +1,4 @@
-"""Who is where: the addresses of a cluster's members as one host knows them. The loop's thread; the opener before it."""
+"""The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once it runs."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
@@ -19,22 +19,21 @@ cdef enum RosterCode:
 cdef struct RosterEntry:
     uint64_t id
     uint64_t index              # of the log entry that let the member in; 0 = known from the start
-    uint64_t start              # of the member, which told this address itself; 0 = others did
+    uint64_t start              # the member's start counter, if it announced this address itself; else 0
     char address[ROSTER_ADDRESS_BYTES]      # empty: removed, and its id is never used again
 
 cdef struct Roster:
     Vec[RosterEntry] entries    # sorted by id
     uint64_t revision           # grows with every change
-    RosterEntry own             # what this host tells of itself; id 0: nothing
+    RosterEntry own             # this host's own announcement; id 0: none
 
 cdef const RosterEntry* roster_find(const Roster* roster, uint64_t id) noexcept nogil
-# What a later entry of the log says replaces what an earlier one said; beside one entry what the latest start told does.
-# Size 0: it was removed.
+# Sets a member's address. A higher log index wins; at the same index, a later start wins. Size 0: it was removed.
 cdef RosterCode roster_set(
     Roster* roster, uint64_t id, uint64_t index, uint64_t start, const char* address, size_t size) noexcept nogil
-# This host is found there: it tells so itself, and nobody's word on it counts any more.
+# Sets this host's own address, which overrides whatever others say about it.
 cdef RosterCode roster_claim(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil
-# A committed change of membership: who comes brings an address along, who goes is remembered.
+# Applies a committed membership change: added members bring an address, and removed ones are remembered.
 cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil
 # Splits an address that `roster_set` took. `host` has room for ROSTER_ADDRESS_BYTES.
 cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil

@@ -1,16 +1,16 @@
 """The roster: which address each member of the cluster has.
 
-An address enters with the change of membership that adds its member, as the change's context, and goes with the one that
-removes it: then the entry stays, without an address, because an id is never used again. In between the member may move. It
-tells itself where it is, with the number of its start, and a later start knows better than an earlier one, or than a copy of
-its directory. So hosts that exchange rosters agree whatever the order:
+The membership change that adds a member carries its address as context. The change that removes it clears the address but
+keeps the entry, because ids are never reused. In between, the member may move. It announces its address with its start
+counter, so a later start overrides an earlier one or a copy of its directory. Hosts that exchange rosters agree, in any
+order:
 
     merge is commutative, associative and idempotent: per member the greatest (index, removed, start) wins
 
-A host is asked by nobody where it is but by itself: `own` stands for whatever others say of it.
+A host trusts only itself about its own address: `own` overrides what others say.
 
-Hosts send theirs to their peers now and then, so that one which missed changes (it got a snapshot that covers them) learns
-where everybody is. A roster decides nothing about membership: who is asked and counted is the configuration's business.
+Hosts send their rosters periodically, so that a host that skipped changes through a snapshot learns the addresses. The
+roster does not decide membership; the configuration does.
 
     bytes    version u8 = 2, count u16, count times: id u64, index u64, start u64, length u16, address;
              little-endian, sorted by id
@@ -56,7 +56,7 @@ cdef bint is_address(const char* address, size_t size) noexcept nogil:
     cdef uint32_t port = 0
     if size >= ROSTER_ADDRESS_BYTES or colon == 0 or colon >= NAME_BYTES or colon + 1 == size or size - colon > 6:
         return False
-    for i in range(colon):      # it goes into lines of text, which nothing in it may end
+    for i in range(colon):      # addresses are printed in lines of text, which they must not break
         if not c" " < address[i] <= c"~":
             return False
     if address[0] == c"[" and (colon < 3 or address[colon - 1] != c"]"):
@@ -84,7 +84,7 @@ cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noe
 
 
 cdef int rank_of(const RosterEntry* entry) noexcept nogil:
-    """Beside one entry of the log: who was removed stays so; an address is better than none."""
+    """Precedence at the same log index: a removal wins, and an address beats none."""
     if entry.address[0] != 0:
         return 1
     return 0 if entry.index == 0 else 2
@@ -192,7 +192,7 @@ cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil:
 
 cdef bint next_entry(
         const char* bytes, uint32_t size, uint32_t* at, RosterEntry* entry, uint16_t* length) noexcept nogil:
-    """The entry at `at`, which is moved behind it. False when it is not whole or not an address."""
+    """Decode the entry at `at` and advance. False if it is truncated or its address is invalid."""
     if size - at[0] < ENTRY_BYTES:
         return False
     memcpy(&entry.id, bytes + at[0], 8)
@@ -218,7 +218,7 @@ cdef RosterCode roster_merge(Roster* roster, const char* bytes, uint32_t size) n
     memcpy(&count, bytes + 1, 2)
     if count > ROSTER_MEMBERS:
         return ROSTER_MALFORMED
-    for _i in range(count):     # all of it is looked at before any of it is taken
+    for _i in range(count):     # validate everything before applying anything
         if not next_entry(bytes, size, &at, &entry, &length) or entry.id <= before:
             return ROSTER_MALFORMED
         before = entry.id
@@ -239,25 +239,25 @@ cdef void roster_release(Roster* roster) noexcept nogil:
 # ---- edge (tests, and the files that Python keeps)
 
 class RosterError(ValueError):
-    """Bytes or an address that no roster has."""
+    """An invalid roster or address."""
 
 
 cdef class RosterView:
-    """A roster of its own, by hand."""
+    """A standalone roster, for tests."""
 
     def __dealloc__(self):
         roster_release(&self.roster)
 
     def set(self, uint64_t id, uint64_t index, bytes address not None, uint64_t start=0) -> bool:
-        """Whether it changed anything."""
+        """Returns whether the roster changed."""
         return self.check(roster_set(&self.roster, id, index, start, address, len(address)))
 
     def claim(self, uint64_t id, uint64_t start, bytes address not None) -> bool:
-        """Whether it changed anything."""
+        """Returns whether the roster changed."""
         return self.check(roster_claim(&self.roster, id, start, address, len(address)))
 
     def merge(self, bytes data not None) -> bool:
-        """Whether it changed anything."""
+        """Returns whether the roster changed."""
         if len(data) > 0xFFFFFFFF:
             raise RosterError("too long")
         return self.check(roster_merge(&self.roster, data, <uint32_t>len(data)))

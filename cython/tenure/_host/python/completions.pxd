@@ -1,4 +1,4 @@
-"""How outcomes come back to Python; see `completions.pyx`."""
+"""The objects that return the outcomes of submissions to Python."""
 
 from tenure._core.queue cimport Queue
 from tenure._host.waiter cimport Inbox, Waiter

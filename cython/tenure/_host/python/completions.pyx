@@ -66,7 +66,7 @@ cdef class CompletionInbox:
         cdef Waiter* waiter
         cdef object tag
         loop_wakeup_drain(&self.inbox.wakeup)
-        loop_wakeup_arm(&self.inbox.wakeup)  # before the look: what comes later writes the descriptor again
+        loop_wakeup_arm(&self.inbox.wakeup)  # before reading the queue, so that later items write the descriptor
         while True:
             with cython.critical_section(self):
                 item = popped(&self.inbox.queue)
@@ -79,11 +79,11 @@ cdef class CompletionInbox:
 
 @cython.final
 cdef class Claim:
-    """What a submission under way can still be asked."""
+    """A handle by which a caller gives up a pending submission."""
 
     def __dealloc__(self):
         waiter_release(self.waiter)
 
     def give_up(self) -> bool:
-        """Nobody waits for it any more. True: it had not begun, and never will."""
+        """Stop waiting for the submission. True if it had not started, and so never will."""
         return bool(waiter_give_up(self.waiter))

@@ -1,4 +1,4 @@
-"""One member as Python sees it; see `group_core.pyx`."""
+"""Declares `GroupCore`, Python's handle of one member."""
 
 from libc.stdint cimport int64_t, uint64_t
 

@@ -1,4 +1,4 @@
-"""Python's way to one member: submit, wait, read its numbers.
+"""`GroupCore`: Python's handle of one member, for submitting, waiting and reading its gauges.
 
 Arguments become submissions, the GIL is released while a caller waits, and outcomes are `(code, index, term, leader, value)`
 tuples that `tenure.engine` makes results or exceptions of. Any thread may call anything. A process that forked must not use the
@@ -63,14 +63,14 @@ cdef dict decode_members(bytes data):
 
 
 cdef class GroupCore:
-    """One member: what it takes, what it answers, and how it stands. Made by a HostCore for each further group."""
+    """Python's handle of one member. A HostCore creates one for each group after the first."""
 
     def __init__(self):
         raise TypeError("a HostCore makes the cores of its groups")
 
     @property
     def member_id(self) -> int:
-        """Who this host is in its group; the group may give a blank member another id than its settings do."""
+        """This host's member id. The group may give a blank member an id that differs from its settings."""
         return gauge_get(&self.member.gauges.member_id)
 
     cdef int check_fork(self) except -1:
@@ -132,9 +132,9 @@ cdef class GroupCore:
         return (int(OUTCOME_GIVEN_UP), 0, 0, 0, None) if certain else None
 
     def read(self, int64_t limit_ns) -> int:
-        """One quorum round at the least cost: the applied index, or minus the nanoseconds that were spent in vain.
+        """The fast path of a quorum read. Returns the applied index or, on failure, minus the nanoseconds spent.
 
-        In vain for whatever reason: what `call` says next is the reason. Ctrl-C ends the wait.
+        After a failure, use `call` to learn the reason. Ctrl-C ends the wait.
         """
         cdef int64_t began_ns = clock_monotonic_ns()
         cdef Waiter* waiter
@@ -173,7 +173,7 @@ cdef class GroupCore:
         return self.call(SUBMIT_ADD_DEPENDENT, None, 0, -1, lease)[0]
 
     def drop_dependent(self, Lease lease not None) -> None:
-        """Undo one `add_dependent`. Does not wait; of a host that takes nothing more, nothing depends any more."""
+        """Undo one `add_dependent`, without waiting. Does nothing once the host is closed."""
         cdef Waiter* waiter
         # acquire: as in `submit`
         if self.host.shared.closed.load(memory_order_acquire) or getpid() != self.pid:
@@ -185,7 +185,7 @@ cdef class GroupCore:
         waiter_release(waiter)
 
     def members(self, int64_t deadline_ns) -> dict | None:
-        """Who belongs to the group, as applied here; None when the deadline passed or the member has stopped."""
+        """The membership as applied here; None if the deadline passed or the member has stopped."""
         outcome = self.call(SUBMIT_MEMBERS, None, 0, deadline_ns)
         if outcome is None or outcome[0] != OK or outcome[4] is None:
             return None
@@ -199,7 +199,7 @@ cdef class GroupCore:
         return claim
 
     def gauges(self) -> dict:
-        """Numbers of the member and its host; each exact by itself, together a blurred picture."""
+        """The gauges of the member and its host. Each is exact, but they are not read at the same instant."""
         cdef MemberGauges copy
         gauges_copy(&copy, self.member.gauges, sizeof(copy))
         cdef dict gauges = copy

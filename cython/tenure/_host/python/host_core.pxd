@@ -1,4 +1,4 @@
-"""A host as Python sees it; see `host_core.pyx`."""
+"""Declares `HostCore`, Python's handle of a host."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -16,7 +16,7 @@ from tenure._storage.wal cimport RecoveredGroup
 
 
 cdef class HostCore(GroupCore):
-    cdef atomic[uint32_t] running       # 1: there are threads, and nobody has begun to end them
+    cdef atomic[uint32_t] running       # 1: the threads run, and no caller has begun to stop them
     cdef object __weakref__
     cdef readonly uint16_t port         # where peers reach this member
     cdef readonly tuple further         # the GroupCores of groups 1 and up

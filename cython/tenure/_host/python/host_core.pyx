@@ -1,4 +1,4 @@
-"""Python's way into a host: open, submit, wait, close.
+"""`HostCore`: Python's handle of a host, for opening, submitting, waiting and closing.
 
 `HostCore` opens and ends what belongs to a host, and is the `GroupCore` of its first group. Any thread may call anything;
 `close` may be called from several threads and while others wait. A process that forked must not use the parent's host: every
@@ -129,21 +129,21 @@ cdef class HostCore(GroupCore):
                   dict addresses not None, tuple voters not None, tuple learners not None, dict options not None,
                   list roster=None, uint64_t base_index=0, tuple listen=None, SecureContext members_tls=None,
                   tuple fronts=(), tuple further=()):
-        """
-        Args:
-            machine: a NativeMachine, or None for one that a `MachineEdge` feeds; with the option `dumps` it takes snapshots.
+        """Args:
+            machine: a NativeMachine, or None for one that a `MachineEdge` feeds; with the option `dumps` it takes
+                snapshots.
             addresses: member id -> (host, port) where others reach it, this member included; numeric, or names.
             voters, learners: the configuration at `base_index`; changes in the log up to there count no more.
             roster: (member id, index of the log, start of the member, b"host:port"), b"" for one that was removed; None:
                 `addresses`.
             listen: (numeric address, port) where this member listens; None: where others reach it.
             options: settings by name; see `set_options`.
-            members_tls: how members prove who they are; None: in the clear.
+            members_tls: how members authenticate; None: no TLS.
             fronts: each a FrontEnd, opened once, whose protocol this host speaks to clients.
             further: NativeMachines of further groups, in the order of their numbers from 1 on; as many at every start.
 
         Raises:
-            StorageError: and its kinds: the directory cannot be used.
+            StorageError: the directory cannot be used.
             CoreError: the address cannot be listened on, the settings contradict each other, or the machine is used up.
         """
         cdef RaftConfig raft
@@ -188,7 +188,7 @@ cdef class HostCore(GroupCore):
         self.open_fronts(fronts)
 
     def __init__(self, *_arguments, **_settings):
-        """Opened already."""
+        """Does nothing: `__cinit__` has opened the host."""
 
     cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1:
         cdef StorageError error
@@ -262,7 +262,7 @@ cdef class HostCore(GroupCore):
             self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,
             uint64_t base_index, const WalOptions* options
     ) except -1:
-        """The next group's; `into` becomes its core."""
+        """Open the next group's member, with `into` as its core."""
         cdef RaftConfig config = settings[0]
         cdef Member* m = <Member*>calloc(1, sizeof(Member))
         cdef Replica replica
@@ -325,7 +325,7 @@ cdef class HostCore(GroupCore):
         else:
             chosen.configuration = configuration
             m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
-        if m.group != 0:        # there may be hundreds: they beat less often, but three times while others wait to stand
+        if m.group != 0:        # there may be hundreds, so they send only three heartbeats per election timeout
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
         config.nonce = random_word()
         config.seed = ((self.host.directory.start_counter << 16) ^ <uint64_t>clock_now_ns()) + m.group
@@ -415,7 +415,7 @@ cdef class HostCore(GroupCore):
                 host_stop(self.host, True)
         host_free(self.host)
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self) -> None:
         """Start the threads. Once."""
@@ -429,14 +429,15 @@ cdef class HostCore(GroupCore):
         self.running.store(1, memory_order_release)
 
     def close(self, bint at_once, int64_t limit_ns=-1) -> None:
-        """End every thread and answer everybody. Of several callers one does it, the others return at once.
+        """Stop all threads and answer all callers. If several threads call this, one does it and the others return at
+        once.
 
         A graceful end takes `limit_ns` at most; negative: what the options say.
         """
         self.check_fork()
-        # release: who is refused a submission by the closed queue learns why
+        # release: a caller whose submission the closed queue refuses sees why
         self.host.shared.closed.store(1, memory_order_release)
-        # acq_rel: the threads are joined once, by who took the 1 away, and after all that their starter did
+        # acq_rel: only the caller that reads 1 joins the threads, and it sees all that their starter did
         if self.running.exchange(0, memory_order_acq_rel) == 0:
             return
         if limit_ns >= 0:
@@ -446,7 +447,7 @@ cdef class HostCore(GroupCore):
         wakeup_notify(&self.host.shared.applies_wakeup)
 
     def hurry(self) -> None:
-        """Make an end that another thread waits for in `close` come at once. Harmless at any other time after it."""
+        """Force the shutdown that another thread is waiting for in `close`. Harmless afterwards."""
         self.check_fork()
         # release: as in host_stop
         self.host.shared.stopping.store(2, memory_order_release)
@@ -475,7 +476,7 @@ cdef class HostCore(GroupCore):
         return item
 
     def set_credentials(self, SecureContext members_tls, SecureContext clients_tls) -> bool:
-        """Others than it was opened with, for the connections that come; None changes nothing. False: try again later."""
+        """Replace the credentials for future connections; None keeps the old ones. False: try again later."""
         cdef Submission* s
         self.check_fork()
         s = <Submission*>calloc(1, sizeof(Submission))
@@ -501,7 +502,7 @@ cdef class HostCore(GroupCore):
         cdef Blob* encoded
         cdef bytes context
         cdef int code = OK, i
-        cdef tuple fixed = tuple(changes)     # nobody else changes it, and it keeps the contexts
+        cdef tuple fixed = tuple(changes)     # a private copy, which keeps the contexts alive
         memset(&change, 0, sizeof(change))
         if len(fixed) > MAX_CHANGES:
             raise ValueError(f"more than {MAX_CHANGES} changes at once")
@@ -531,15 +532,17 @@ cdef class HostCore(GroupCore):
         return None if outcome is None or outcome[0] != OK else outcome[4]
 
     def assign(self, uint64_t peer, uint64_t instance, uint64_t member_id) -> None:
-        """Tell a blank peer, while it is this instance of itself, that the group knows it as `member_id` from now on."""
+        """Assign `member_id` to a blank peer, provided that it is still this process instance."""
         self.call(SUBMIT_ASSIGN, struct.pack("<IIQQ", self.member.group, 0, instance, member_id), peer, -1)
 
     def meet(self, uint64_t id, bytes address not None, int64_t deadline_ns) -> None:
-        """Ask the host at this address who it is, which may become member `id`; `standing` and `peers` tell what it says."""
+        """Dial a host that may become member `id`. Its answer appears in `standing` and `peers`."""
         self.call(SUBMIT_MEET, address, id, deadline_ns)
 
     def peers(self, int64_t deadline_ns) -> list | None:
-        """How it goes with each peer (see `decode_peers`); None when the deadline passed or the member has stopped."""
+        """The state of each peer's connection (see `decode_peers`); None when the deadline passed or the member has
+        stopped.
+        """
         outcome = self.call(SUBMIT_PEERS, None, 0, deadline_ns)
         if outcome is None or outcome[0] != OK or outcome[4] is None:
             return None

@@ -1,4 +1,4 @@
-"""The Python edge of a state machine written in Python; see `machine_edge.pyx`."""
+"""Declares `MachineEdge`, which connects a host to the thread of a Python state machine."""
 
 from libc.stdint cimport uint32_t, uint64_t
 

@@ -1,8 +1,8 @@
-"""What the thread of a state machine written in Python takes from the host, and gives back: `MachineEdge`.
+"""`MachineEdge`: how the thread of a Python state machine gets work from the host and reports the results.
 
-One thread uses it: it takes batches, applies them, and says what came of them, in that order. Whatever it says belongs to the
-generation of the batch that it took last; the loop passes over what is of an older one. Everything here returns without waiting
-for the loop, but for `next_work`, which waits for something to do, and for room in a full queue.
+One thread takes a batch, applies it and reports, in that order. A report belongs to the generation of the last batch
+taken, and the loop ignores older generations. Only `next_work` waits for the loop; other calls wait only for room in a
+full queue.
 """
 
 cimport cython
@@ -148,8 +148,8 @@ cdef class MachineEdge:
     def next_work(self, int64_t deadline_ns) -> tuple | None:
         """(kind, what to do); None when the deadline passed or the host closed.
 
-        ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is passed over.
-        DUMP: None. RESTORE: (index, term, whether the machine goes back by it); index 0: to what it was at first.
+        ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is skipped.
+        DUMP: None. RESTORE: (index, term, whether it is a rollback); index 0: the initial state.
         """
         cdef ApplyBatch* batch = self.pop()
         cdef list entries = []
@@ -210,7 +210,7 @@ cdef class MachineEdge:
 
         `results`: for each of the last entries, in order, None, bytes, or the reason for a refusal, again as bytes, in a tuple.
         """
-        cdef tuple fixed = tuple(results)     # nobody else changes it
+        cdef tuple fixed = tuple(results)     # a private copy
         cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
         cdef Py_ssize_t i
         cdef bint refused

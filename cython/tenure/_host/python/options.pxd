@@ -1,4 +1,4 @@
-"""The settings of a host by their names; see `options.pyx`."""
+"""Converts named settings to a host's configuration structs."""
 
 from libc.stdint cimport uint64_t
 
@@ -16,5 +16,5 @@ cdef struct WalOptions:
     bint tells_address          # peers are told where this member is, and dial it there
 
 
-# Takes what `options` says; TypeError for a name that means nothing.
+# Applies `options`. Raises TypeError for an unknown name.
 cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, TransportConfig* transport, dict options) except *

@@ -1,4 +1,4 @@
-"""Settings by name, as `Config.options` hands them on, given to the parts of a host that they are for."""
+"""Copies the settings from `Config.options` into the configurations of a host's parts."""
 
 from libc.stdint cimport UINT64_MAX, uint64_t
 
@@ -18,7 +18,7 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     raft.rate_denominator = left.pop("rate_denominator", raft.rate_denominator)
     raft.max_message_bytes = left.pop("max_message_bytes", raft.max_message_bytes)
     wal.max_value_bytes = left.pop("max_unit_bytes", 32 << 20)
-    # a value travels with its key, and with what says what becomes of them
+    # an entry also holds the value's key and the effect's header
     raft.max_entry_bytes = wal.max_value_bytes + min(wal.max_value_bytes // 2, <uint64_t>1 << 16)
     raft.max_inflight_messages = left.pop("max_inflight_messages", raft.max_inflight_messages)
     raft.max_inflight_bytes = left.pop("max_inflight_bytes", raft.max_inflight_bytes)

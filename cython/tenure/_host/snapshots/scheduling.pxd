@@ -1,4 +1,4 @@
-"""When a member takes a snapshot, and what its log may forget afterwards. The loop's thread; the opener before it."""
+"""Schedules a member's snapshots and compacts its log. Loop thread only, once it runs."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -17,9 +17,9 @@ cdef uint64_t snapshots_request(Member* m) noexcept nogil
 cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil
 # The snapshot thread is done with a JOB_WRITE. Takes it over. 0, or the code that the member must fail with.
 cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil
-# Looks anew at how much of the log in memory is kept for members that are behind.
+# Recomputes how much of the in-memory log is kept for lagging members.
 cdef void snapshots_forget(Member* m) noexcept nogil
-cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # the same, where it is time
+cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # the same, when it is due
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil
 cdef bint snapshots_is_harmless(int code) noexcept nogil    # failures that cost a snapshot and nothing else
 # Before the member starts: loads the newest snapshot that the log joins into the machine. `chosen` is that one, or the start

@@ -1,18 +1,18 @@
-"""A member's snapshots: when one is begun, what becomes of the log behind it, and which one a start begins with.
+"""Decides when a member takes a snapshot, how much log it keeps afterwards, and which snapshot it starts from.
 
 A snapshot is due `every` entries after the last one, or after 64 MiB of commands, whatever comes first. The loop begins the
 dump between two entries; the snapshot thread does the rest. Once the file is durable:
 
     latest = this snapshot, previous = the one before; files older than `previous` are gone
-    the log on disk starts behind `previous`: if the newest file turns out damaged, the older one still joins the log
+    the log on disk starts after `previous`: if the newest file turns out damaged, the older one still joins the log
     the log in memory starts some entries before `latest`: a member that lags a little is sent entries
 
 Entries are kept for members that lag less: TRAILING_ENTRIES always, LAG_ENTRIES while an active member needs them, never more
 than 64 MiB of either. More is kept for a member that is at a snapshot: see transfer.pyx.
 
-A snapshot that fails for want of memory or space is counted and tried again after a while: the log is whole without it. A
-disk that fails costs the member, like everywhere. A machine that cannot dump takes no snapshots and forgets nothing. One that
-is written in Python is asked for its dump, by its own thread, and gives it between two batches.
+A snapshot that fails for lack of memory or space is counted and retried later, because the log is complete without it. A
+disk error stops the member, as usual. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
+its own thread, between two batches.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -66,7 +66,7 @@ cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
 
 
 cdef uint64_t needed_by_active(const Member* m) noexcept nogil:
-    """Active members still need the entries behind this index."""
+    """Active members still need the entries after this index."""
     cdef uint64_t needed = m.raft.log.applied
     cdef const Progress* p
     cdef size_t i
@@ -131,7 +131,7 @@ cdef bint compact_some(Member* m) noexcept nogil:
 
 
 cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
-    """Tell the log on disk that it starts behind this snapshot, the older of two. False without memory."""
+    """Record on disk that the log starts after this snapshot, the older of the two. False without memory."""
     cdef WriteJob* job
     if start.index <= m.snapshots.marked:
         return True
@@ -196,7 +196,7 @@ cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept
 
 
 cdef void begin(Member* m, int64_t monotonic_ns) noexcept nogil:
-    """The cut: everything applied so far, nothing behind it."""
+    """Begin a snapshot of exactly what is applied so far."""
     if m.python.present:
         m.snapshots.running = python_ask_dump(m)
     else:
@@ -230,7 +230,7 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint unpin(Member* m) noexcept nogil:
-    """A group lets go of old segments, which others fill: its newest snapshot alone stands for them. False: no memory.
+    """Release old segments that only this group needs, relying on its newest snapshot alone. False: no memory.
 
     What was applied since is in newer ones: a busy group takes one snapshot for this, not one after the other.
     """

@@ -15,14 +15,14 @@ cdef enum:
 
 cdef enum SnapshotJobKind:
     JOB_WRITE = 1               # `dump` becomes the file of `snapshot`; files below `keep_from` go
-    # Up to `wanted` bytes from `offset` of the file of `snapshot` into `piece`, for `peer`. `bytes_of` is what the peer has the
-    # beginning of, and becomes what the file is; where they differ, `offset` becomes 0.
+    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `piece`, for `peer`. `bytes_of` identifies the
+    # peer's partial file, and is set to this file's identity. If they differ, `offset` becomes 0.
     JOB_SERVE = 2
-    # `piece` belongs at `offset` of the file that `bytes_of` says; with the last one it becomes `load`.
+    # Writes `piece` at `offset` of the file that `bytes_of` identifies. After the last piece, loads it into `load`.
     JOB_STORE = 3
     JOB_DISCARD = 4             # `load` is not needed after all. Not given back
-    # What of a file above `snapshot.index` is there and sound: `snapshot` and `bytes_of` say which, `offset` how much. Index 0:
-    # nothing; whatever else there was of the group is removed.
+    # Finds a partly received file above `snapshot.index`. `snapshot` and `bytes_of` identify it, and `offset` is its
+    # valid length. Index 0: there is none, and the group's other partial files are removed.
     JOB_RESUME = 5
     JOB_FORGET = 6              # removes what was received of the group. Not given back
     JOB_IDENTIFY = 7            # the directory says from now on that its host is `member_id`, started `start_counter` times

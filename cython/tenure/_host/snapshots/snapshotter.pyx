@@ -1,15 +1,14 @@
-"""The snapshot thread: writes the dump that the loop began into a file, beside the loop, and says when it is durable.
+"""The snapshot thread: writes a dump to a file while the loop keeps running, and reports when it is durable.
 
-The loop fixes what is dumped by `dump_begin`, between two entries, and hands the dump over; from then on this thread alone
-reads and closes it, while the loop applies. So the loop never waits for a snapshot and no two threads share one. For members
-that are sent a snapshot the thread reads pieces of the file, and on their side writes them, checks the whole, builds the
-state beside the machine and makes the file durable; the loop carries the pieces and adopts the state.
+The loop fixes what is dumped by `dump_begin`, between two entries, and hands the dump over; from then on this thread
+alone reads and closes it, while the loop applies. So the loop never waits for a snapshot and no two threads share one.
+For members that are sent a snapshot the thread reads pieces of the file, and on their side writes them, checks the whole,
+builds the state separately from the machine and makes the file durable; the loop carries the pieces and adopts the state.
 
-Jobs run in the order of their coming, one at a time. A job that fails leaves no file behind, but for the beginning of another
-member's file: it stays, also when the host stops, and is gone on with. Whether a failure costs the member anything is the
-loop's decision. A file is read through before it is served for the first time, so that damage is found where it can be mended.
-Files that are served stay open for a while, so that they may be removed meanwhile. The thread touches no member, no log and no
-socket.
+Jobs run one at a time, in order. A failed job leaves no file, except for a partly received one, which survives restarts
+and is resumed. The loop decides whether a failure stops the member. A file is verified before it is first served, so that
+damage is found where it can be repaired. Served files stay open for a while, so they may be deleted meanwhile. The thread
+never touches a member, the log or a socket.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -38,7 +37,7 @@ from tenure._storage.time_note cimport time_note_write
 cdef enum:
     MAX_JOBS = 1024                 # under way at once: so neither queue is ever full
     PIECE_BYTES = 256 << 10
-    SERVED_FOR_NS = 30000000000     # a file that nobody asked for so long is closed
+    SERVED_FOR_NS = 30000000000     # a file that is not requested for this long is closed
 
 cdef struct Served:
     uint32_t group
@@ -69,7 +68,7 @@ cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
 
 
 cdef bint stopping(Snapshotter* snapshotter) noexcept nogil:
-    # acquire: pairs with the release in snapshotter_stop; what was pushed before it is seen by one more look
+    # acquire: pairs with the release in snapshotter_stop; what was pushed before it is seen by one more check
     return snapshotter.stopping.load(memory_order_acquire) != 0
 
 
@@ -230,7 +229,7 @@ cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept n
 
 cdef int sound_bytes(
         Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
-    """How much of a file that was received may be gone on with: whole pieces, never the footer. A StorageCode."""
+    """Find how much of a partly received file is usable: whole pieces, never the footer. A StorageCode."""
     cdef StorageError error
     cdef SnapshotSource* source = snapshot_open_received(
         <const Directory*>snapshotter.directory, job.group, received, &error)
@@ -356,7 +355,7 @@ cdef void archive_release(Archive* archive) noexcept nogil:
 
 
 cdef int identify(Snapshotter* snapshotter, const SnapshotJob* job) noexcept nogil:
-    """Nobody else writes the identity once the log is open."""
+    """Rewrite the identity file. Once the log is open, no other thread writes it."""
     cdef int result = directory_identify(
         <Directory*><void*>snapshotter.directory, job.member_id, job.start_counter)
     return <int>STORAGE_OK if result == 0 else <int>storage_code_of(result)

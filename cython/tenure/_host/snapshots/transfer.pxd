@@ -1,4 +1,4 @@
-"""Sending a snapshot to a member that is behind, and being that member. The loop's thread."""
+"""Sends snapshots to lagging members, and receives them. Loop thread only."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -10,8 +10,8 @@ cdef enum:
     DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, and a piece of a file behind it
 
 cdef enum SnapshotDataKind:
-    # The sender wants `size` bytes from `offset`; 0: it is still at it. A SnapshotBytes follows: what it has the beginning of.
-    # Members of an older build send none, and are answered by DATA_PIECE.
+    # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes follows, which identifies the file
+    # received so far. Older builds send none, and are answered with DATA_PIECE.
     DATA_ASK = 1
     DATA_PIECE = 2              # bytes from `offset` of a file of `size` bytes
     DATA_GONE = 3               # there is no such file, or it is of no use any more
@@ -34,6 +34,6 @@ cdef bint transfer_rest(const Member* m) noexcept nogil
 cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns) noexcept nogil
 cdef uint32_t transfer_data_group(const char* bytes) noexcept nogil
 cdef void transfer_data(Member* m, uint64_t peer, const char* bytes, uint32_t size, int64_t monotonic_ns) noexcept nogil
-# The state machine becomes what was loaded for this snapshot. False: nothing was.
+# Makes the state machine adopt the state loaded for this snapshot. False if none was loaded.
 cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil
 cdef void transfer_release(Member* m) noexcept nogil

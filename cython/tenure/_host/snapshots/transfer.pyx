@@ -1,23 +1,23 @@
 """How a member that is far behind gets a snapshot.
 
-The core sends a member whose entries are gone a message that names the latest snapshot. The host of that member keeps the
-message back and asks the sender for the file, piece by piece, one at a time. Once the file has come, was found whole, was
-loaded beside the machine and is durable, the message goes to the core, as if it had just come; what the core decides then
-counts. The machine adopts the loaded state on the loop, and the core acknowledges after the log has marked the snapshot too.
+When the entries that a member needs are compacted, the core sends it a message that names the latest snapshot. The
+receiving host holds the message and fetches the file, one piece at a time. Once the file is verified, loaded and durable,
+the host passes the message to its core, which decides as if it had just arrived. The machine adopts the loaded state on
+the loop thread. The core acknowledges once the log has recorded the snapshot too.
 
-**Going on.** What was received stays through lost connections, other leaders' messages and restarts of the receiver, and says
-which bytes it is the beginning of: index, term, size and checksum of the whole file. Its owner asks for the rest of just
-that file, even if the leader names a later snapshot by now: any snapshot is a state that was committed. A leader that has
-other bytes of that name answers from their beginning; one that has none, or whose log does not go on there, says so, and the
-file is given up for the one that was named.
+**Resuming.** A partial file survives lost connections, changes of leader and restarts. It is identified by the index,
+term, size and checksum of the whole file. The receiver asks for the rest of that file even if the leader has a later
+snapshot, since any snapshot is a committed state. A leader with different bytes under that name sends them from the
+start. A leader that lacks the file, or the log after it, says so, and the receiver switches to the snapshot that was
+named.
 
-**Losses and slow links.** What is lost is asked for again, after twice what the last piece took, and ever more seldom: on a
-slow link a piece that was asked for twice is sent twice. The leader has one piece at a time for a member, and none while
-as much still waits in its output.
+**Losses and slow links.** A piece is requested again after twice the time that the last one took, with backoff, because a
+repeated request means a repeated piece on a slow link. The leader prepares one piece at a time for each member, and none
+while that much output is still queued.
 
-**What the leader keeps.** The entries behind the file that a member pulls, or is at after that, until it has caught up; not
-if it is not heard of for KEEP_NS, and never more than `hold_bytes`: then the member is offered the latest snapshot. A member
-that waits for a snapshot and is not heard of for SILENT_NS is offered the latest one again.
+**What the leader keeps.** It keeps the entries after the snapshot being fetched until the member has caught up. It gives
+up if the member is silent for KEEP_NS or the entries exceed `hold_bytes`, and then offers the latest snapshot. It also
+offers that again to a waiting member that is silent for SILENT_NS.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -241,7 +241,7 @@ cdef void forget(Member* m) noexcept nogil:
 
 
 cdef void choose_download(Member* m) noexcept nogil:
-    """Go on with what was begun; else take what the leader named."""
+    """Resume a partial download, or else start the snapshot that the leader named."""
     cdef Transfer* t = &m.transfer
     if t.download.received != 0 and t.download.index > m.raft.log.committed:
         return
@@ -267,7 +267,7 @@ cdef void look_for_rest(Member* m) noexcept nogil:
 
 
 cdef void ask(Member* m, bint for_a_piece, int64_t monotonic_ns) noexcept nogil:
-    """For the next piece, or only to be heard of."""
+    """Request the next piece, or send a keep-alive."""
     cdef Transfer* t = &m.transfer
     cdef SnapshotData head
     head.what = DATA_ASK
@@ -422,7 +422,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
 
 
 cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
-    """The core hears of the snapshot. A state that it does not want, or not any more, goes into the job."""
+    """Pass the snapshot to the core. If the core does not want it, its state goes back into the job."""
     cdef Transfer* t = &m.transfer
     cdef const Snapshot* pending
     cdef void* former = t.load
@@ -436,7 +436,7 @@ cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
 
 
 cdef void discard(Member* m, SnapshotJob* job) noexcept nogil:
-    """Frees the job; a state that nobody adopts is freed beside the loop."""
+    """Free the job. An unused state is freed on the snapshot thread."""
     job.kind = JOB_DISCARD
     if job.load == NULL or not snapshotter_push(m.snapshots.snapshotter, job):
         snapshot_job_free(job)

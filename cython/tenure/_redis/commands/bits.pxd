@@ -1,3 +1,5 @@
+"""Bit operations that other command modules use."""
+
 from libc.stdint cimport uint64_t, uint8_t
 
 from tenure._store.node cimport Key

@@ -1,4 +1,4 @@
-"""Strings as rows of bits: the first one is the highest of the first byte. What is behind the end is 0."""
+"""Bit commands on strings. Bit 0 is the highest bit of the first byte, and bits past the end are 0."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset

@@ -1,4 +1,4 @@
-"""Commands that wait for an element: each is another command, made as soon as there is something for it."""
+"""Blocking pops and moves. Each runs its non-blocking counterpart as soon as there is an element."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strlen
@@ -71,7 +71,7 @@ cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
     inside = c.reply.size
     make(c, name, arguments, 2)
     if type == TYPE_SORTED_SET and not c.lost:
-        c.reply.remove(inside, ARRAY_OF_TWO_BYTES)      # member and score stand beside the key
+        c.reply.remove(inside, ARRAY_OF_TWO_BYTES)      # member and score follow the key in the same array
 
 
 cdef void blpop(Call* c) noexcept nogil:

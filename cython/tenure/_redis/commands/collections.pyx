@@ -1,4 +1,4 @@
-"""See `collections.pxd`."""
+"""The commands that hashes, sets and sorted sets share: counting, removing and picking random elements."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free

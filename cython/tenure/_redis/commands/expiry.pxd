@@ -1,4 +1,4 @@
-"""Instants at which keys end, as the options of commands say them: EX, PX, EXAT, PXAT and their kin."""
+"""The expiry options of commands: EX, PX, EXAT and PXAT."""
 
 from libc.stdint cimport int64_t
 
@@ -12,8 +12,7 @@ cdef enum ExpiryWord:
     EXPIRY_PXAT = 4
 
 cdef ExpiryWord expiry_word(Key word) noexcept nogil
-# The instant of the group's time that `argument` means after that word. False: the reply says what is wrong. An end must lie
-# above 0.
+# Converts the argument of an expiry option to the group's time. False: the reply has the error. It must be above 0.
 cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noexcept nogil
 cdef void say_invalid_expire(Call* c) noexcept nogil
 # Sets when an existing key expires, or deletes it if that instant has passed. False: there is no room.

@@ -1,4 +1,4 @@
-"""See `expiry.pxd`."""
+"""Parses expiry options and converts them to the group's time."""
 
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf

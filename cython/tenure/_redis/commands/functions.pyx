@@ -39,7 +39,7 @@ from tenure._store.node cimport OWN_DATABASE, Item, Key
 cdef enum:
     LIBRARY_SIGN = 245          # in front of each in a dump
     MOST_NAME = 1024
-    HAS_DESCRIPTION = 1 << 16   # beside a function's flags
+    HAS_DESCRIPTION = 1 << 16   # stored with a function's flags
 
 cdef Key LIBRARIES
 LIBRARIES.bytes = b"libraries"
@@ -190,7 +190,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
 
 
 cdef bint register(Call* c, Interpreter* i, Key library, Key sha, Vec[char]* registered) noexcept nogil:
-    """Puts what a library registered into the state, whose names nobody else may have."""
+    """Store a library's functions in the state. No other library may have their names."""
     cdef Vec[char] value
     cdef char text[MOST_NAME]
     cdef Element there

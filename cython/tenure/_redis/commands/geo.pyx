@@ -1,4 +1,4 @@
-"""Places on the earth: a sorted set whose scores are places (`geohash.pxd`), and searches by distance."""
+"""The GEO commands: a sorted set whose scores are geohashes (`geohash.pxd`), and searches by distance."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf

@@ -1,4 +1,4 @@
-"""Keys whatever they hold: there or not, when they end, under which name."""
+"""Commands for keys of any type: existence, deletion, expiry and renaming."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 

@@ -1,8 +1,11 @@
+"""List operations that other command modules use."""
+
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
 from tenure._store.node cimport Key
 
-# The key holds a list of these and nothing else; none: it goes. They may lie in what it held. Replies with how many there are.
+# Replaces the key with a list of these values, which may point into its old value. An empty list deletes it. Replies with
+# the count.
 cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil
-# The key holds a list, or nothing. False: there is no room.
+# Pushes a value onto a key that holds a list or does not exist. False: there is no room.
 cdef bint push_one(Call* c, Key key, bint left, Key value) noexcept nogil

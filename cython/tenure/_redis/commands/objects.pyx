@@ -77,7 +77,7 @@ cdef void encoding(Call* c) noexcept nogil:
 
 
 cdef void refcount(Call* c) noexcept nogil:
-    """A key has its value for itself, as far as anybody can tell."""
+    """As far as clients can tell, values are never shared."""
     if peek_key(c, c.arguments[2]) == NULL:
         say_nil(c)
     else:

@@ -1,4 +1,4 @@
-"""What tenure's own clients ask beyond Redis's commands: `tenure.connect` in Python, for processes without a member.
+"""The TENURE.* commands, which `tenure.connect` uses in addition to Redis's.
 
 TENURE.READ shows keys in order, at one instant, if what its caller has read before is unchanged at that instant: so many
 calls read one state, though no member keeps it for them, and the next call may go to another member. TENURE.CALL has the leader
@@ -264,7 +264,7 @@ cdef void changes(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ requests
 
 cdef bint is_simple_command(Reader* r) noexcept nogil:
-    """One of those that look at keys and change strings: none that waits, or has others inside."""
+    """Whether it only reads keys or changes strings, and neither blocks nor contains other commands."""
     cdef Key words[MOST_WORDS]
     cdef uint64_t count
     cdef uint32_t i

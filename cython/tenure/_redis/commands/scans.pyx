@@ -1,7 +1,7 @@
-"""Going through all keys, or all elements of a collection: KEYS, RANDOMKEY, SCAN and its kin.
+"""Iteration over keys or elements: KEYS, RANDOMKEY and the SCAN family.
 
-Everything is in order here, so a pattern that begins with plain characters looks only at what begins with them. A
-collection is scanned by its members alone: a sorted set's member that gets another score meanwhile is not missed.
+Keys are ordered here, so a pattern with a literal prefix visits only the keys with that prefix. A collection is scanned
+in member order, so a sorted set's member whose score changes meanwhile is not missed.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
@@ -77,7 +77,7 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
             break
         if has_ended(c, item):
             rank = tree_rank(c.base, keys_of(c), key)
-            peek_key(c, key)                # a unit removes it
+            peek_key(c, key)                # an atomic write removes it
             if c.undecided or c.full:
                 return False
             cursor_select(&cursor, c.base, keys_of(c), rank)

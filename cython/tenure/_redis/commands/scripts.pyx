@@ -163,8 +163,9 @@ cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil
 
 
 cdef int script_by_text(Call* c, Interpreter* i, Key text, bint loads) noexcept nogil:
-    """Compiled, and in the state, where SCRIPT LOAD wants it to stay; -1: the reply says why not, or the call must be a unit,
-    or there is no room."""
+    """Compile a script and store it in the state, permanently for SCRIPT LOAD. -1: the reply has an error, the call must
+    run as an atomic write, or there is no room.
+    """
     cdef int script = find_text(i, text)
     cdef char sha[SHA_BYTES]
     cdef Key there

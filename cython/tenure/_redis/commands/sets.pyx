@@ -109,7 +109,7 @@ cdef void smove(Call* c) noexcept nogil:
         say_integer(c, 1)
 
 
-# ------------------------------------------------------------------------------------------------------------- chance
+# ------------------------------------------------------------------------------------------------------------- random
 
 cdef void say_ranked(Call* c, const Item* item, uint64_t rank) noexcept nogil:
     cdef Walk w

@@ -1,4 +1,4 @@
-"""What several sorted sets make together: ZUNION, ZINTER, ZDIFF and their kin. A set takes part with 1 for every score."""
+"""ZUNION, ZINTER, ZDIFF and their variants. Members of a plain set have the score 1."""
 
 from libc.math cimport isnan
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t

@@ -1,3 +1,5 @@
+"""Sorted-set operations that other command modules use."""
+
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
 from tenure._redis.encodings.scored cimport Scored
@@ -10,5 +12,5 @@ cdef struct Adding:
     bint changes                # CH: those with a new score count as well
     bint increments
 
-# What ZADD does to the first argument's sorted set, with its reply.
+# Performs ZADD on the first argument's sorted set, and replies.
 cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexcept nogil

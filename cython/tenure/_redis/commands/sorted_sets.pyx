@@ -1,4 +1,4 @@
-"""Sorted sets, member by member. Ranges are in `sorted_ranges.pyx`, what several make in `sorted_combinations.pyx`."""
+"""Commands on single members of sorted sets. See also `sorted_ranges.pyx` and `sorted_combinations.pyx`."""
 
 from libc.math cimport isnan
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -218,7 +218,7 @@ cdef void zrandmember(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- taking
 
 cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count) noexcept nogil:
-    """Replies with members and their scores from one end, and takes them out. Who calls has said how many there are."""
+    """Remove members from one end and reply with them and their scores. The caller has written the array header."""
     cdef bint refused
     cdef Element element
     cdef Walk w

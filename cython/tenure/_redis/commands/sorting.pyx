@@ -1,4 +1,4 @@
-"""SORT: the elements of a list, a set or a sorted set in another order, and what other keys know of them.
+"""SORT: sorts the elements of a list, set or sorted set, optionally by and with the values of other keys.
 
 A pattern stands for a value: `#` is the element itself; otherwise its first `*` is replaced by the element, which gives the
 name of a string, or with `->field` behind it of a field in a hash.

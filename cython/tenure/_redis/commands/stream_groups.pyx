@@ -406,7 +406,7 @@ cdef bint claim_one(Stream* s, Group* group, Id id, const Claim* claim, uint64_t
     cdef bint there = pending_find(s, group.number, id, &pending)
     if not record_find(s, &key, &entry):
         if there:
-            pending_drop(s, group.number, id)       # what was deleted is nobody's any more
+            pending_drop(s, group.number, id)       # a deleted entry is no longer pending
         return not s.call.full
     if there and s.call.now_ms - pending.delivered_ms < claim.idle_ms:
         return True
@@ -482,7 +482,7 @@ cdef void say_ids(Call* c, const Vec[Id]* ids) noexcept nogil:
 
 cdef void claim_all(
         Stream* s, Group* group, const Claim* claim, Id first, int64_t limit, Vec[Id]* deleted) noexcept nogil:
-    """Looks at ten times as many as it may return."""
+    """Examines at most ten times as many entries as it may return."""
     cdef RecordKey prefix = group_key(PENDING_RECORD, group.number), key = pending_key(group.number, first), place
     cdef size_t begin = s.call.reply.size, end
     cdef int64_t looks = limit * 10

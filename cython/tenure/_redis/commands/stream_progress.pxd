@@ -1,6 +1,6 @@
-"""How many entries of a stream, of all that were ever added, come up to one: what a consumer group has read, and its lag.
+"""A consumer group's progress in a stream: how many entries it has read, and its lag.
 
-It is known while nothing was deleted in between; the answers are Redis's, who gives up where it would have to count.
+These are known as long as no entry in between was deleted. Like Redis, it reports "unknown" instead of counting.
 """
 
 from libc.stdint cimport int64_t

@@ -1,4 +1,4 @@
-"""See `stream_progress.pxd`."""
+"""Computes a consumer group's read count and lag from the stream's counters."""
 
 from tenure._redis.call cimport say_integer, say_nil
 from tenure._redis.encodings.stream_records cimport entries_count, entry_at_end, id_compare, id_in, id_is_zero

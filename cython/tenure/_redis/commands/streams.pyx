@@ -1,5 +1,6 @@
-"""Streams: entries added, looked at, trimmed and deleted. Consumer groups are in `stream_groups.pyx`, XREAD in
-`stream_reading.pyx`."""
+"""Streams: adding, reading, trimming and deleting entries. Consumer groups are in `stream_groups.pyx`, XREAD in
+`stream_reading.pyx`.
+"""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset

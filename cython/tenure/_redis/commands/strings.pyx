@@ -1,4 +1,4 @@
-"""Strings and numbers."""
+"""The string commands, including counters."""
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset

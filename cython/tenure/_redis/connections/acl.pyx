@@ -1,4 +1,4 @@
-"""See `acl.pxd`. What is told is the committed state of this member; changes are units (_redis/users/user_changes.pyx)."""
+"""The ACL command. Queries read this member's committed state; changes go through _redis/users/user_changes.pyx."""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf

@@ -1,4 +1,4 @@
-"""Where Redis clients reach each member, and which of them leads. The book is the loop's; a table, once made, is anybody's."""
+"""The Redis addresses of all members, and which one leads. The loop owns the book; any thread may read a table."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
@@ -40,5 +40,5 @@ cdef Blob* places_new(const PlaceBook* b, const Member* m) noexcept nogil
 cdef bint places_equal(Blob* one, Blob* other) noexcept nogil
 cdef const Places* places_in(Blob* table) noexcept nogil        # null for null
 cdef const Place* places_of(const Places* table) noexcept nogil
-cdef const Place* places_leader(const Places* table) noexcept nogil     # null: nobody leads, or nobody knows where it is
+cdef const Place* places_leader(const Places* table) noexcept nogil     # null: no leader, or its address is unknown
 cdef bint is_connected(const Member* m, uint64_t id) noexcept nogil        # the loop

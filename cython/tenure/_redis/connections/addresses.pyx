@@ -1,11 +1,10 @@
 """Where Redis clients reach the members of a cluster: a book that the loop keeps, and tables made of it.
 
-Who listens on its own machine knows best what others dial, so each host says it of itself, to each peer that it reaches and
-whenever it reaches it again; nothing else changes while a host lives. Nobody passes on what others said. The bytes are those of
-a roster (`_host/peers/roster.pyx`) of the sender alone, so their bounds and checks are the same. The id in it says nothing:
-whose it is, the connection knows, and a host may get another id while it runs.
+Each host announces its own Redis address whenever it connects to a peer. The address never changes while the host runs,
+and is never relayed. The message is a roster (`_host/peers/roster.pyx`) with only the sender, so it has the same limits
+and checks. Its id is ignored: the connection identifies the sender, whose id may change.
 
-Threads that serve clients never see the book. They are handed tables: blobs that nobody changes, each with its references.
+Threads that serve clients never see the book. They get immutable, reference-counted tables.
 """
 
 from libc.stdint cimport int32_t

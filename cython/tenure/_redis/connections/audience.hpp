@@ -1,4 +1,4 @@
-// Names of channels and patterns with who listens to them; see subscriptions.pxd. Want of memory is told, never thrown.
+// Names of channels and patterns with their subscribers; see subscriptions.pxd. Lack of memory is returned, never thrown.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -67,7 +67,7 @@ inline bool listeners_has(Listeners* l, uint32_t kind, const char* name, size_t 
 
 inline void listeners_clear(Listeners* l, uint32_t kind) noexcept { l->names[kind].clear(); }
 
-// Nobody listens to this name any more; how many did.
+// Removes all subscribers of this name, and returns their number.
 inline size_t listeners_forget(Listeners* l, uint32_t kind, const char* name, size_t size) noexcept {
     try {
         const auto found = l->names[kind].find(std::string(name, size));
@@ -157,7 +157,7 @@ inline bool audience_change(
     } catch (const std::bad_alloc&) {
         return false;
     }
-    // release: who sees it finds what has changed
+    // release: a thread that sees it finds what has changed
     a->news.fetch_add(1, std::memory_order_release);
     return true;
 }

@@ -1,4 +1,4 @@
-"""See `authentication.pxd`. Passwords of `default` are the group's (ACL SETUSER), or else the member's own setting."""
+"""Checks clients' passwords. `default` uses the group's passwords (ACL SETUSER), or else the member's setting."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free

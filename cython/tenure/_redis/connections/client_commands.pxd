@@ -11,7 +11,7 @@ from tenure._store.node cimport Key
 cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil        # False without memory
 # False: refused, and the reply says so.
 cdef bint set_name(Client* c, const Key* name) noexcept nogil
-# What it was told already may still reach it; then it is closed.
+# Shuts a client's socket down and closes it. Replies that were already sent may still arrive.
 cdef void end_client(ClientSide* s, Client* c) noexcept nogil
 # What an errand does at one side.
 cdef void visit_side(ClientSide* s, Op* op) noexcept nogil

@@ -1,4 +1,4 @@
-"""See `client_commands.pxd`."""
+"""The subcommands of CLIENT, such as LIST, KILL, UNBLOCK, SETNAME and REPLY."""
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset, strlen

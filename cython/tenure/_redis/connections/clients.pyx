@@ -313,7 +313,7 @@ cdef void note_full(ClientSide* s, Client* c) noexcept nogil:
         c.taken_ns = s.pass_ns
 
 
-# ---- who leads
+# ---- the leader's address
 
 cdef void side_learn_places(ClientSide* s, Blob* table) noexcept nogil:
     cdef const Place* leader = places_leader(places_in(table))

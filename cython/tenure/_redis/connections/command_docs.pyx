@@ -1,4 +1,4 @@
-"""See `command_docs.pxd`. A command that has subcommands carries their rows inside its own, as with Redis."""
+"""Builds the replies of COMMAND from the command table. Subcommands are nested in their command's row, as in Redis."""
 
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strncmp

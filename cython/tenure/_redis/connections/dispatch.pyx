@@ -1,4 +1,4 @@
-"""See `dispatch.pxd`."""
+"""Checks each parsed request, and either answers it at once or starts an op for it."""
 
 from libc.stdint cimport int32_t, uint32_t
 from libc.stdio cimport snprintf

@@ -1,4 +1,4 @@
-"""The Redis front end's Python edge."""
+"""Declares `RedisFrontEnd`, the Python object for a member's Redis server."""
 
 from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
 from tenure._redis.connections.types cimport Front

@@ -1,4 +1,4 @@
-"""Redis clients on a host's loop, as Python has them: made with its settings, given to a `HostCore`, and asked for its numbers.
+"""`RedisFrontEnd`: the Python object that configures a member's Redis server and reads its counters.
 
 Importing this module fills the table of commands.
 """
@@ -56,10 +56,11 @@ cdef class RedisFrontEnd(FrontEnd):
 
     Args:
         listen: (numeric address, port) where it listens.
-        reached: (host, port) where clients reach it; other members tell it to those who look for the leader. None: `listen`.
+        reached: (host, port) where clients reach it; other members tell it to clients that look for the leader. None:
+            `listen`.
         password: what clients must show first; None: nothing.
         name: the cluster's, for clients of Sentinel.
-        tls: how it proves who it is; None: in the clear.
+        tls: the server's certificate; None: no TLS.
         limits: see `DEFAULTS`.
     """
 
@@ -101,7 +102,7 @@ cdef class RedisFrontEnd(FrontEnd):
         self.front = front_open(&config, place, self.machine.store, &failure)
         if self.front == NULL:
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
-        self.front.holders += 1             # the host's; nobody else has it yet
+        self.front.holders += 1             # the host's reference; not shared yet
         front_calls(self.front, calls)
         host, port = self.options["reached"]
         port = port or self.front.port
@@ -134,7 +135,7 @@ cdef class RedisFrontEnd(FrontEnd):
         return found
 
     def threads(self) -> list:
-        """The load of each thread that serves clients beside the loop; empty without any."""
+        """The load of each I/O thread; empty without any."""
         cdef FrontCounts counts
         cdef uint32_t i
         cdef list found = []

@@ -145,7 +145,7 @@ cdef int listen_on(Front* f) noexcept nogil:
     return 0 if watch(f.epoll_fd, EPOLL_CTL_ADD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), EPOLLIN) else errno
 
 
-# ---- life
+# ---- lifecycle
 
 cdef char* copy_of(const char* text, size_t size) noexcept nogil:
     """With a zero behind it."""
@@ -313,7 +313,7 @@ cdef void front_serve(void* self, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef void tell_places(Front* f) noexcept nogil:
-    """At once when somebody else leads, or is somewhere else; now and then, of how far each is and who is connected."""
+    """Publish the address table: at once if the leader or its address changed, else periodically."""
     cdef const Raft* raft = f.member.raft
     cdef const Place* leader = places_leader(places_in(f.sides[0].places))
     cdef bint urgent = (

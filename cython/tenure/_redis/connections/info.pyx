@@ -1,4 +1,4 @@
-"""See `info.pxd`."""
+"""Builds the sections of the INFO reply."""
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf

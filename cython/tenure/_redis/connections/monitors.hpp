@@ -1,4 +1,4 @@
-// What the clients of this member ask for, for those who watch (MONITOR): the last megabytes of lines, for any thread.
+// The commands of this member's clients, for MONITOR: the last megabytes of lines, for any thread.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -17,7 +17,7 @@ struct Monitors {
     std::deque<std::string> lines;          // the oldest first
     uint64_t first = 0;                     // the number of the oldest
     size_t bytes = 0;
-    std::atomic<uint32_t> watching{0};      // clients; without any, nobody writes a line
+    std::atomic<uint32_t> watching{0};      // clients; without any, no line is written
     static constexpr size_t KEPT_BYTES = 8 << 20;
 };
 

@@ -10,7 +10,7 @@ from tenure._store.node cimport Key
 
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
 cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil
-# What a client has asked for, if anybody watches.
+# Records a client's request, if any monitor is attached.
 cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil
-# What has been noted since the last tick, to one who watches; false: it is too slow.
+# Sends a monitor the lines since the last tick. False: it is too slow.
 cdef bint tell_monitor(ClientSide* s, Client* c) noexcept nogil

@@ -1,4 +1,4 @@
-"""See `monitors.pxd`."""
+"""MONITOR: formats the commands of this member's clients and sends them to monitoring clients."""
 
 from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf
@@ -57,7 +57,7 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
 
 
 cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """Not what operators do, nor anybody's password: as Redis."""
+    """As in Redis, administrative commands and passwords are not shown."""
     cdef const Command* command = command_of(arguments, count)
     cdef Vec[char] line
     cdef char head[128]

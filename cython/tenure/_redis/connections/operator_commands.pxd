@@ -1,5 +1,4 @@
-"""What operators and their tools ask a server for, beside INFO and CLIENT: answered for what it means here, or refused by
-name."""
+"""Administrative commands other than INFO and CLIENT. Each is answered as far as it applies here, or refused by name."""
 
 from libc.stdint cimport int64_t, uint32_t
 

@@ -1,5 +1,4 @@
-"""See `operator_commands.pxd`. `OPERATIONS` has a row for each: its fixed answer, why it is refused, or the
-function that answers."""
+"""The table of administrative commands. Each row of `OPERATIONS` has a fixed answer, a refusal, or a function."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset, strcmp, strlen
@@ -124,7 +123,7 @@ cdef int add(const char* name, int arity, const char* answer, Operation run, Com
 
 cdef int add_open(const char* name, int arity, Operation run, CommandGroup group, const char* since,
                   const char* summary) except -1:
-    """One that everybody may know."""
+    """Add a command that is not restricted to operators."""
     cdef Row row
     row.name = name
     row.answer = NULL

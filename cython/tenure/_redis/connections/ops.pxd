@@ -1,15 +1,15 @@
-"""The op side of the Redis front end: what commands wait for. Only the loop thread, but for what says otherwise."""
+"""The op side of the Redis front end: tracks commands that wait for the log or a quorum. Loop thread, unless noted."""
 
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.connections.types cimport Front, Op, OpChain
 
 cdef enum OpCode:
-    # Beside Code and Outcome: what else a command can come to.
+    # Results of a command in addition to Code and Outcome.
     OP_REFUSED = 201            # `reply` says why
     OP_LISTED = 202             # of an errand: it has been everywhere
 
-# Takes an op over from its client side, to which it comes back settled, once: at once, or later.
+# Takes over an op from its client side. The op is returned settled exactly once, immediately or later.
 cdef void op_begin(Front* f, Op* op) noexcept nogil
 # To a thread, at the end of the pass.
 cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil

@@ -1,12 +1,12 @@
 """The op side: what a command that cannot be answered at once waits for. Only the loop thread.
 
-Writes go to the host's forwarder, which brings them to the leader, here or elsewhere, and reports their outcome. One
-that was not handed on when its time is up is refused, and its reply says so; of one that was, without an outcome, nobody knows.
-All reads of a pass that found no lease become one ReadIndex, asked for after the last of them was parsed, and again, under a
-new id, while there is no leader to ask.
+Writes go to the host's forwarder, which brings them to the leader, here or elsewhere, and reports their outcome. One that
+was not handed on when its time is up is refused, and its reply says so; one that was handed on has an unknown outcome.
+All reads of a pass that found no lease become one ReadIndex, asked for after the last of them was parsed, and again,
+under a new id, while there is no leader to ask.
 
-A read that is confirmed goes back to its client side, which runs it when its turn to be answered comes. One that meets a key
-which has ended is made again as a write, where the leader removes the key first (`replies.pyx`).
+A read that is confirmed goes back to its client side, which runs it when its turn to be answered comes. One that meets an
+expired key runs again as a write, where the leader removes the key first (`replies.pyx`).
 
 Ops come from the loop's own client side by a call, and from threads through the inbox; each goes back the way it came,
 once. Callbacks note outcomes; they never call the member.

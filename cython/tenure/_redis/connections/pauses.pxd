@@ -1,4 +1,4 @@
-"""CLIENT PAUSE: this member's clients wait, with all they ask for or with what changes something, until a moment."""
+"""CLIENT PAUSE: holds all commands of this member's clients, or only their writes, until a deadline."""
 
 from libc.stdint cimport uint32_t
 

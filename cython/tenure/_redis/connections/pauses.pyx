@@ -1,4 +1,4 @@
-"""See `pauses.pxd`."""
+"""Implements CLIENT PAUSE and UNPAUSE, and resumes clients when a pause ends."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport memory_order_relaxed

@@ -11,7 +11,7 @@ from tenure._store.node cimport Key
 
 cdef enum Reading:
     READING_DONE = 0            # the reply is in the client's output
-    READING_ENDED = 1           # it met a key that has ended, and must be made a unit; the output is as it was
+    READING_ENDED = 1           # it met an expired key and must run as an atomic write; the output is unchanged
     READING_MEMORY = 2
 
 cdef Reading read_here(

@@ -1,4 +1,4 @@
-"""See `reading.pxd`. One root serves the whole command, whatever is applied meanwhile.
+"""Runs read-only commands on this member's committed state. A command sees one root, whatever is applied meanwhile.
 
 The loop's own thread is the one that publishes roots, so it needs no slot to keep one; other threads pin it.
 """

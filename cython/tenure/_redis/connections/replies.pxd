@@ -10,19 +10,19 @@ from tenure._store.node cimport Key
 
 # A command of `client` that is under way, at the end of its queue; null without memory.
 cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
-# Its reply is in `op.reply` already: its turn has only to come.
+# Marks an op whose reply is already in `op.reply`, so that it only waits for its turn.
 cdef void op_refuse(Op* op) noexcept nogil
-# A reply that is known, behind those of what is under way. False without memory.
+# Queues a known reply after those of the commands in progress. False without memory.
 cdef bint say_in_turn(ClientSide* s, Client* client, const char* reply) noexcept nogil
 # Hands it to the op side. A write takes over the request, whose reply may have `reply_bytes`.
 cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
-# A unit that a command about the connection or the group comes to. False without memory.
+# Starts the atomic write that a command about the connection or the group needs. False without memory.
 cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
 # Copies what was asked: the read is run when its turn comes, and a quorum has confirmed it.
 cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil
 # An errand to the clients of all threads; where there are none, the caller does it at once. False without memory.
 cdef bint op_errand(Op* op, const Key* filters, uint32_t count) noexcept nogil
-# One that waits for a key is to come back: its client is gone, or somebody unblocked it.
+# Cancels a blocked command, because its client is gone or was unblocked.
 cdef void op_abandon(Op* op) noexcept nogil
 # Appends the replies of what is answered at the head of the client's queue, as far as its output has room; False: no memory.
 cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil

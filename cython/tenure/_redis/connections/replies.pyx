@@ -191,8 +191,9 @@ cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
 
 
 cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept nogil:
-    """The state here is confirmed for this read. False without memory. `away`: it met a key that has ended, and is made again
-    where the leader removes that key."""
+    """The state here is confirmed for this read. False without memory. `away`: it met an expired key, and runs again
+    where the leader removes that key.
+    """
     cdef const Key* arguments = <const Key*>op.request
     cdef char refusal[REFUSAL_BYTES]
     cdef Reading reading

@@ -11,7 +11,7 @@ from tenure._store.node cimport Key
 # Whether the client may not do this: then `refusal` is the reply, an error of at most 256 bytes.
 cdef bint is_forbidden(
     const Client* c, const Command* command, const Key* arguments, uint32_t count, char* refusal) noexcept nogil
-# Who a command is carried out for; none: somebody who may do everything.
+# The user that a command runs as; empty if it is unrestricted.
 cdef Key user_of(const Client* c) noexcept nogil
 # `request_new` and `put_command_part` for a client's command: in a script its user may do no more than outside.
 cdef Blob* request_of(

@@ -1,5 +1,6 @@
-"""See `rights.pxd`. What a user who may not do everything asks of the leader is sent as `tenure.as USER COMMAND...`, and judged
-there once more (_redis/request.pyx)."""
+"""Checks a client's ACL permissions. A restricted user's requests go to the leader as `tenure.as USER COMMAND...`, and
+are checked again there (_redis/request.pyx).
+"""
 
 from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf

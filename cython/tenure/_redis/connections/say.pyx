@@ -1,4 +1,4 @@
-"""See `say.pxd`. The texts are Redis's."""
+"""Helpers that write the replies and errors of connection commands, in Redis's wording."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memchr, memcpy, strlen

@@ -1,4 +1,4 @@
-"""ROLE, and what clients ask Sentinel: who leads, and where. The thread of the client's side."""
+"""ROLE and SENTINEL, by which clients find the leader. Runs on the thread that serves the client."""
 
 from libc.stdint cimport uint32_t
 

@@ -2,10 +2,11 @@
 
     client -> any member: where is the leader? -> the leader, until that connection breaks or `+switch-master` comes
 
-The leader is the master, everybody else a slave, and each a Sentinel to the others. A question may name the cluster as it
-likes; where all masters are listed, this one is there under the cluster's name and under `mymaster`, which most examples use.
-Answers come from the table that the loop hands to each side (`addresses.pyx`): what is known here, not what a quorum says. A
-client that is sent to yesterday's leader loses nothing: it is passed on to today's, or it finds nobody and asks again.
+The leader is the master, every other member a slave, and each a Sentinel to the others. A question may name the cluster
+as it likes; where all masters are listed, this one is there under the cluster's name and under `mymaster`, which most
+examples use. Answers come from the table that the loop hands to each side (`addresses.pyx`): what is known here, not what
+a quorum says. A client that is sent to a former leader loses nothing: its commands are forwarded, or it cannot connect
+and asks again.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

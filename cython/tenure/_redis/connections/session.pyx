@@ -42,7 +42,7 @@ from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.versions cimport versions_pin, versions_unpin
 
 
-# ---------------------------------------------------------------------------------------------- who is on the other side
+# ------------------------------------------------------------------------------------------------- the client's identity
 
 cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if count > 3:
@@ -208,7 +208,7 @@ cdef bint set_config(ClientSide* s, Client* c, const Key* arguments, uint32_t co
 
 
 cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:
-    """Of the group's notices, with a zero behind them."""
+    """Copy the group's `notify-keyspace-events` letters, zero-terminated."""
     cdef int32_t slot
     cdef const Root* root = versions_pin(f.store.versions, &slot)
     cdef Key letters = event_flags_letters(f.store.versions.base, root)

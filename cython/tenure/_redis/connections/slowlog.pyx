@@ -1,4 +1,4 @@
-"""See `slowlog.pxd`."""
+"""Records slow commands and implements SLOWLOG."""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset, strlen

@@ -2,8 +2,9 @@
 
     a message, in the log -> applied by every member -> `news` of that pass -> each thread's listeners -> their clients' output
 
-Each member tells the others how many of its clients listen to what, so that PUBLISH and PUBSUB count everybody; a member that
-is away is counted as it was. Sentinel's one event here, `+switch-master`, is a message that members tell their own clients.
+Each member tells the others how many of its clients listen to what, so that PUBLISH and PUBSUB count all subscribers; a
+member that is away is counted as it was. Sentinel's one event here, `+switch-master`, is a message that members tell
+their own clients.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -34,5 +35,6 @@ cdef void tell_switch(ClientSide* s, const Place* old, const Place* new) noexcep
 # ---- the loop
 
 cdef bint front_listen(Front* f) noexcept nogil                    # to the store; False without memory
-cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil    # 0: everybody, of what has changed; else one, of everything
+# peer 0: changes, to all peers; else everything, to that peer
+cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil
 cdef void learn_audience(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil

@@ -1,4 +1,4 @@
-"""See `subscriptions.pxd`."""
+"""Keeps clients' subscriptions, delivers messages to them, and exchanges subscriber counts with peers."""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc

@@ -1,4 +1,4 @@
-"""Threads that serve Redis clients beside the loop, and what goes to and fro between the two. See the `.pyx`."""
+"""The I/O threads that serve Redis clients, and the queues between them and the loop."""
 
 from tenure._core.blob cimport Blob
 from tenure._redis.connections.types cimport Client, ClientSide, Front
@@ -23,7 +23,7 @@ cdef bint threads_answer(Front* f) noexcept nogil
 cdef void threads_tell_places(Front* f, Blob* table, bint wake) noexcept nogil
 # Messages for their clients, from `Front.news`. The second hands them over; True: some must wait for room.
 cdef void threads_note_news(Front* f) noexcept nogil
-# They look whether anything has changed: the users, say.
+# Wakes the threads so that they notice changes, such as changed users.
 cdef void threads_wake(Front* f) noexcept nogil
 cdef bint threads_tell_news(Front* f) noexcept nogil
 # At the loop's end, `ops_end` done: answers all that still comes, until every thread has said that nothing more will.

@@ -5,9 +5,9 @@
     loop   --- answers: chains of settled ops ------------>  thread
 
 Each thread owns its clients (sockets, parsers, order of replies, output), an epoll set and a wakeup. It answers by itself
-what `clients.pyx` answers where it was parsed: reads under the lease, commands about the connection. The lease word,
-the applied index and the store are read by any thread; the fence is checked after the request came, once for each read, and
-the store is looked at after the fence. All else goes to the loop: what a pass has gathered is one chain, one push and, when
+what `clients.pyx` answers where it was parsed: reads under the lease, commands about the connection. The lease word, the
+applied index and the store are read by any thread; the fence is checked after the request came, once for each read, and
+the store is read after the fence. All else goes to the loop: what a pass has gathered is one chain, one push and, when
 the loop sleeps, one wakeup, and so it is on the way back. An op comes back exactly once, whatever becomes of its client,
 of the leader or of the member; `away` counts those that have not.
 
@@ -15,9 +15,9 @@ The loop accepts and gives each client to the thread with the fewest. Listeners 
 kernel choose by a hash: of few clients most may meet on one thread; the limit of clients would be no thread's to keep; and
 a listener that closes resets the connections that wait on it.
 
-The end: the loop, with nothing of its own left to wait for, tells the threads to begin nothing more. Each hands over what it
-has gathered and says that it is quiet. When all are, and the inbox is empty, the loop has settled every op there is and
-ends. A thread ends once its ops are back and their replies were given to the kernel. Nobody waits for a client.
+Shutdown: the loop, with nothing of its own left to wait for, tells the threads to begin nothing more. Each hands over
+what it has gathered and says that it is quiet. When all are, and the inbox is empty, the loop has settled every op there
+is and ends. A thread ends once its ops are back and their replies were given to the kernel. No thread waits for a client.
 
 A thread takes no lock for a plain read or write, never asks for the GIL, and is joined by the thread that stops the host.
 """
@@ -109,7 +109,7 @@ cdef void take_news(ClientSide* s) noexcept nogil:
 
 
 cdef void take_places(ClientSide* s) noexcept nogil:
-    # relaxed, then acquire: most passes find nothing; who finds a table sees all of it
+    # relaxed, then acquire: most passes find nothing, and one that finds a table sees all of it
     if s.thread.places.load(memory_order_relaxed) != NULL:
         side_learn_places(s, s.thread.places.exchange(NULL, memory_order_acquire))
 
@@ -123,7 +123,7 @@ cdef void send_outbox(ClientSide* s) noexcept nogil:
 
 cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
     """How long epoll may sleep; call with the wakeup armed."""
-    # relaxed: who stores it notifies afterwards, and the wakeup is armed
+    # relaxed: the storing thread notifies afterwards, and the wakeup is armed
     if queue_size(&s.thread.arrivals) or queue_size(&s.thread.answers) or (
             queue_size(&s.thread.news)) or (not s.ending and s.thread.stopping.load(memory_order_relaxed)):
         return 0
@@ -248,7 +248,7 @@ cdef bint threads_answer(Front* f) noexcept nogil:
 cdef void threads_tell_places(Front* f, Blob* table, bint wake) noexcept nogil:
     cdef uint32_t i
     for i in range(1, f.sides_count):
-        # acq_rel: the thread that takes it sees all of it; one that was not taken yet is replaced, and nobody's
+        # acq_rel: the thread that takes it sees all of it; a table that was not taken is released
         blob_release(f.sides[i].thread.places.exchange(blob_retain(table), memory_order_acq_rel))
         if wake:
             loop_wakeup_notify(&f.sides[i].thread.wakeup)
@@ -313,7 +313,7 @@ cdef void threads_end(Front* f) noexcept nogil:
         usleep(END_LOOK_US)
     tell_all_to_stop(f)
     while True:
-        quiet = all_quiet(f)                              # before the look at the inbox
+        quiet = all_quiet(f)                              # before checking the inbox
         while threads_have_mail(f):
             threads_take(f)
         ops_end(f)
@@ -323,7 +323,7 @@ cdef void threads_end(Front* f) noexcept nogil:
         usleep(END_LOOK_US)
 
 
-# ------------------------------------------------------------------------------------------------------ their life
+# ------------------------------------------------------------------------------------------------------- lifecycle
 
 cdef int side_open(Front* f, uint32_t number) noexcept nogil:
     cdef ClientSide* s = side_new(f, number, epoll_create1(EPOLL_CLOEXEC))

@@ -1,4 +1,4 @@
-"""See `tracking.pxd`.
+"""Remembers which keys tracking clients have read, and sends them invalidation messages.
 
 An invalidation is passed around as its `keys`: a RESP array, or no bytes for all keys.
 """

@@ -1,4 +1,4 @@
-"""MULTI, EXEC, DISCARD, WATCH and UNWATCH: what a client collects before it goes to the leader as one unit.
+"""MULTI, EXEC, DISCARD, WATCH and UNWATCH: queues a client's commands and sends them to the leader as one request.
 
 The client's thread.
 """

@@ -1,4 +1,4 @@
-"""See `transactions.pxd`.
+"""Collects the commands between MULTI and EXEC, and the versions of watched keys, into one request.
 
 Queued commands become the parts of one request. A command about the connection, such as SELECT or SUBSCRIBE, is *deferred*: the
 request has a placeholder for it, and it runs on this member once the leader has executed the transaction. So it has no effect

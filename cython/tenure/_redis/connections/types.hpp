@@ -44,7 +44,7 @@ struct FrontNumbers {
 #undef TENURE_MEMBER
 };
 
-// Written by the side's thread (`clients` and `accepted` also by the loop), read by anybody.
+// Written by the side's thread (`clients` and `accepted` also by the loop), read by any thread.
 struct alignas(64) FrontGauges : FrontNumbers<std::atomic<uint64_t>> {
     std::atomic<uint64_t> blocked;
 };
@@ -74,7 +74,7 @@ inline void front_counts_add(FrontCounts* to, const FrontGauges* of) noexcept {
 #undef TENURE_ADD
 }
 
-// What CONFIG RESETSTAT does: the counts themselves never fall, for those who watch them by their differences.
+// What CONFIG RESETSTAT does: the counts themselves never fall, because monitoring systems use their differences.
 inline void front_counts_note(FrontGauges* to, const FrontCounts* of) noexcept {
 #define TENURE_NOTE(name) to->name.store(of->name, std::memory_order_relaxed);
     TENURE_RESET_COUNTS(TENURE_NOTE)
@@ -127,7 +127,7 @@ inline bool op_last_holder(uint32_t* holders) noexcept {
 
 // What a client's thread tells the loop about an op that the loop has: plain words of plain structs, as above.
 inline void note_abandoned(uint32_t* count) noexcept {
-    // release: who sees the front end's count finds those of its ops
+    // release: a thread that sees the front end's count finds those of its ops
     __atomic_add_fetch(count, 1, __ATOMIC_RELEASE);
 }
 

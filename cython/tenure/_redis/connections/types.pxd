@@ -1,4 +1,4 @@
-"""The structs of the Redis front end, and who may touch what.
+"""The structs of the Redis front end, and which thread owns each.
 
     Front -> ClientSide (one thread's share of the clients) -> Client (a connection) -> Op (a command not answered at once)
 
@@ -71,7 +71,7 @@ cdef struct Op:
     ClientSide* side                # its owner; never changes
 
     # Only the client side touches these.
-    Client* client                  # null: the client is gone, nobody wants the reply
+    Client* client                  # null: the client is gone, and the reply is dropped
     Op* next                        # the client's next command
     bint answered                   # it is back, and the client side owns all of it again
     int64_t since_ns                # CLOCK_MONOTONIC of the pass in which it came
@@ -254,7 +254,7 @@ cdef struct FrontConfig:
     const char* password            # may be null
     size_t password_size
     TlsContext* tls                 # null: in the clear. The front end takes a reference of its own.
-    const char* name                # of the cluster, for those who ask for it; null: it has none
+    const char* name                # of the cluster, for Sentinel clients; null: none
 
 
 cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
@@ -266,7 +266,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Number lease_hits               # reads served under the lease
         Number lease_misses             # reads for which no lease was valid
         Number read_index_reads         # of these, served after a quorum confirmed
-        Number ended_keys               # reads that met a key which has ended, and had it removed
+        Number ended_keys               # reads that met an expired key and had it removed
         Number writes                   # for the log
         Number forwarded                # of these, begun while another member led
         Number unknown_outcomes
@@ -418,7 +418,7 @@ cdef struct Front:
     Directory* directory            # any thread
     uint64_t mark_secret            # random: tells this front end's author marks from all others (tracking.pxd)
     uint64_t author                 # the client whose marked changes are being applied; 0: none of this front end's
-    uint32_t audience_kind          # of data frames: who listens to what at the other members
+    uint32_t audience_kind          # of data frames: the other members' subscriber counts
     uint32_t audience_told          # `news` of it
     Vec[char] news                  # messages of this pass (subscriptions.pyx)
     Vec[Blob*]* untold              # by side: news for which a thread's queue had no room yet
@@ -426,8 +426,8 @@ cdef struct Front:
     uint64_t told_revision          # of the book, when the sides last got a table; and so on
     uint64_t told_configuration
     uint64_t told_leader
-    uint64_t users_told             # the version of the group's users that all sides know, or are told to look at
-    int64_t tell_places_ns          # CLOCK_MONOTONIC: how far members are is looked at again
+    uint64_t users_told             # the version of the group's users that all sides were notified of
+    int64_t tell_places_ns          # CLOCK_MONOTONIC: when the members' progress is next published
     uint64_t next_client_id
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     OpList timed                    # without an outcome, by deadline

@@ -1,4 +1,4 @@
-"""Sums of floats as Redis makes them; see `floats.hpp`."""
+"""Floating-point increments with Redis's precision and formatting, defined in `floats.hpp`."""
 
 
 cdef extern from "tenure/_redis/encodings/floats.hpp" namespace "tenure" nogil:

@@ -1,6 +1,6 @@
-"""Places on the earth, as scores of a sorted set: 26 bits of latitude and 26 of longitude, in turn, the highest first.
+"""Geohashes as sorted-set scores: 26 bits each of latitude and longitude, interleaved, highest first.
 
-So what is near mostly has near scores: an area is a few intervals of them. The earth is a ball here, as in Redis.
+Nearby points mostly have close scores, so an area is a few score intervals. As in Redis, the Earth is a sphere.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

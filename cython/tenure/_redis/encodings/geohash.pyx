@@ -1,4 +1,4 @@
-"""See `geohash.pxd`."""
+"""Encodes and decodes geohashes, computes distances, and finds the cells that cover an area."""
 
 from libc.math cimport M_PI, asin, cos, fabs, floor, sin, sqrt
 from libc.stdint cimport int64_t

@@ -1,4 +1,4 @@
-"""HyperLogLog: how many different things were seen, from 16384 registers of 6 bits, within about 0.8 percent.
+"""HyperLogLog: estimates the number of distinct elements from 16384 registers of 6 bits, within about 0.8 percent.
 
 A string as Redis has it, so that values move between both:
 
@@ -7,9 +7,9 @@ A string as Redis has it, so that values move between both:
     dense      the registers, the lowest bits first
     sparse     runs: 00nnnnnn, n + 1 zeros; 01nnnnnn nnnnnnnn, the same; 1vvvvvnn, n + 1 times v + 1
 
-A thing's hash chooses a register, and how many zeros follow in it is what the register remembers at most. The estimate is
-O. Ertl's (New cardinality estimation algorithms for HyperLogLog sketches, 2017). The last count is never used here: to
-keep it up, every question would have to be a write.
+An element's hash selects a register, which keeps the longest run of zeros seen in the rest of the hash. The estimator is
+O. Ertl's (New cardinality estimation algorithms for HyperLogLog sketches, 2017). The cached count is never used here,
+because updating it would turn every read into a write.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t

@@ -1,4 +1,4 @@
-"""See `hyperloglog.pxd`."""
+"""Reads, merges and writes HyperLogLogs in Redis's dense and sparse encodings, and estimates their cardinality."""
 
 from libc.math cimport INFINITY, llround, sqrt
 from libc.string cimport memcmp, memcpy, memset

@@ -1,4 +1,4 @@
-"""See `listpacks.pxd`."""
+"""Reads and writes listpacks, Redis's compact encoding of short sequences in dumps."""
 
 from libc.stdint cimport uint16_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memmove

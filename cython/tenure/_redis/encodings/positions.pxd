@@ -1,4 +1,4 @@
-"""Positions: the keys by which a list's elements are ordered. There is always one before, behind, and between any two.
+"""Positions: the keys that order a list's elements. There is always one before, after, and between any two.
 
     position = a whole number, spelled so that bytes order as numbers do, and then any bytes that make it lie between two others
 

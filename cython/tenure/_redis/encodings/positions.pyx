@@ -1,4 +1,4 @@
-"""See `positions.pxd`."""
+"""Computes list positions: the next at either end, and one between two others."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy

@@ -1,4 +1,4 @@
-"""Values as Redis puts them into dumps, piece by piece.
+"""The primitives of RDB, the format in which Redis dumps values.
 
     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
     string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, spelled; or C3, packed length, length, packed (LZF)

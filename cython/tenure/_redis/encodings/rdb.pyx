@@ -1,4 +1,4 @@
-"""See `rdb.pxd`."""
+"""Reads and writes RDB lengths and strings, including LZF decompression."""
 
 from libc.stdint cimport int16_t, int32_t, int8_t
 from libc.stdlib cimport free, malloc

@@ -1,4 +1,4 @@
-"""See `rdb_streams.pxd`."""
+"""Converts streams to and from Redis's RDB encoding."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset

@@ -1,4 +1,4 @@
-"""Where a scan goes on: a number for a key in a tree.
+"""Scan cursors: the numbers that tell a scan at which key to continue.
 
 Redis promises that a full scan returns whatever was there all the time. A tree is ordered by keys of any length and a
 client gives back 63 bits, so the number names the key that comes next, by

@@ -1,4 +1,4 @@
-"""See `scan_cursors.pxd`."""
+"""Issues scan cursors, remembers recent ones, and finds the key of a cursor that is not remembered."""
 
 from tenure._store.node cimport item_key
 from tenure._store.tree cimport (

@@ -1,4 +1,4 @@
-"""Members with scores: how a sorted set's elements are spelled, and the lists of them that commands make.
+"""The encoding of sorted-set elements, and the lists of scored members that commands build.
 
     element    the score (8 bytes that order like numbers: the sign bit flipped, negative numbers inverted), member
 
@@ -37,7 +37,8 @@ cdef void spell_order(uint64_t order, char* into) noexcept nogil
 cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil
 # By score, then member.
 cdef void sort_scored(Vec[Scored]* found) noexcept nogil
-# The key holds these and nothing else; none: it goes. They may lie in what it held. Replies with how many there are.
+# Replaces the key with a sorted set of these members, which may point into its old value. An empty set deletes it.
+# Replies with the count.
 cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil
 # Members in an array, with their scores if asked for: in RESP3 each pair is an array of its own.
 cdef void say_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil

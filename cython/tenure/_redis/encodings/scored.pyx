@@ -1,4 +1,4 @@
-"""See `scored.pxd`."""
+"""Encodes scores so that their bytes sort like numbers, and sorts, stores and replies with scored members."""
 
 from libc.stdint cimport int64_t
 from libc.stdlib cimport free, malloc

@@ -1,4 +1,4 @@
-"""See `sha1.pxd`."""
+"""Computes the SHA-1 digest that names a script."""
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset

@@ -1,4 +1,4 @@
-"""Streams as they lie in the store: one collection, whose elements are records of several kinds.
+"""The layout of a stream in the store: one collection, whose elements are records of several kinds.
 
     00                                  the head: the last id, the highest that was deleted, how many were ever added
     01 id                               an entry: its fields and their values

@@ -1,4 +1,4 @@
-"""See `stream_records.pxd`."""
+"""Reads and writes a stream's records: entries, groups, consumers and pending entries."""
 
 from libc.stdint cimport UINT64_MAX, uint8_t
 from libc.stdio cimport snprintf

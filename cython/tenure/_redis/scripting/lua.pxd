@@ -1,4 +1,4 @@
-"""Lua, as a library that somebody else built: the functions that scripts need, taken from a file at run time.
+"""The Lua C API, loaded at run time from a third-party library.
 
 lupa's extension module for LuaJIT has the whole C interface of Lua 5.1 and shows it, so nothing of Lua is built or shipped
 here. The file is opened once, while this module is imported; without it `lua.newstate` is null, and `lua_missing` says
@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t
 ctypedef void State             # lua_State
 
 cdef enum:
-    LUA_REGISTRY = -10000       # places that are no places on the stack
+    LUA_REGISTRY = -10000       # pseudo-indexes
     LUA_GLOBALS = -10002
     LUA_UPVALUES = -10002       # minus the number of the value, from 1
     LUA_MANY = -1               # as many results as there are

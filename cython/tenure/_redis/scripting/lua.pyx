@@ -1,4 +1,4 @@
-"""Opening the file; see `lua.pxd`."""
+"""Finds lupa's LuaJIT library and loads the functions of the Lua C API from it."""
 
 from libc.string cimport memset
 from posix.dlfcn cimport RTLD_LAZY, RTLD_LOCAL, dlerror, dlopen, dlsym

@@ -10,10 +10,9 @@ cdef void push_commands(State* L) noexcept nogil
 cdef void push_loading_commands(State* L) noexcept nogil
 # Ends the script from within: from a function that Lua called, whose result this is. Nothing can catch it.
 cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil
-# For functions that work for long and cannot be left in the middle: after every step, or so many, ends the script by an
-# error when it is time to.
+# For long-running functions that cannot be suspended: counts `steps`, and raises a Lua error when the time is up.
 cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil
-# For functions that call back into Lua: an error where scripts do that within each other until the thread's stack would end.
+# For functions that call back into Lua: raises an error before nested calls overflow the thread's stack.
 cdef void descend(State* L, const Interpreter* i) noexcept nogil
 # Whether a script that cannot be left has had its thread for too long.
 cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil

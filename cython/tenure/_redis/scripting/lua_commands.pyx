@@ -1,7 +1,7 @@
-"""Commands from scripts.
+"""Implements `redis.call` and the other functions of the `redis` table for Lua scripts.
 
-`redis.call` makes a call of its own, on the state that the script looks at. Its arguments are the strings of Lua where they
-lie, its reply becomes a value at once, and the command is known by the address of its name, which Lua keeps but once.
+`redis.call` makes a nested call on the script's state. Lua's strings serve as arguments without a copy, and the reply
+becomes a Lua value at once. Commands are cached by the address of their name, which Lua interns.
 
 What only a connection can answer is refused, but for the few things that scripts do ask: their database, the time.
 """

@@ -44,10 +44,10 @@ cdef struct Script:
 
 cdef enum Outcome:
     OUTCOME_OPEN = 0
-    OUTCOME_UNDECIDED = 1       # of a read: it must be made a unit
+    OUTCOME_UNDECIDED = 1       # of a read: it must run again as an atomic write
     OUTCOME_FULL = 2            # the store has no room for what it asked for
     OUTCOME_LATE = 3            # it ran for longer than it may
-    OUTCOME_GIVEN_UP = 4        # nobody wants to know any more
+    OUTCOME_GIVEN_UP = 4        # its caller has given up
 
 cdef struct Name:
     const char* text            # of a string that the state keeps: its address is its name
@@ -107,12 +107,12 @@ cdef struct Interpreter:
     Outcome outcome
     bint pausing                # a coroutine was left because the host wants its thread back
     bint stopping               # ... or an error is raised until one can be left
-    bint killed                 # somebody asked for its end while it was paused
+    bint killed                 # it was killed while paused
     int64_t began_ns
     int64_t slice_end_ns
     int64_t held_from_ns        # of the thread's own time: see `is_held`; 0: not yet
     uintptr_t stack_at          # of the thread, where Lua was entered; see `descend`
-    uint32_t steps              # of functions that work for long, between two looks at the clock
+    uint32_t steps              # work done by long-running functions since the last clock check
     # ---- the library that is loaded
     bint loading
     Vec[char]* functions        # what it registers

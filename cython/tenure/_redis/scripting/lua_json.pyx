@@ -1,4 +1,4 @@
-"""JSON; see `lua_json.pxd`.
+"""Implements the `cjson` library for Lua scripts.
 
 What is written goes through the interpreter's scratch, which has the same limit as the state's memory; nesting is limited
 on both ways. A table is an array when its keys are positive whole numbers that leave not too many holes.
@@ -607,7 +607,7 @@ cdef int decode_invalid_numbers(State* L) noexcept nogil:
 
 
 cdef int encode_keep_buffer(State* L) noexcept nogil:
-    """There is one scratch for everybody."""
+    """Has no effect: all scripts share one scratch buffer."""
     lua.pushboolean(L, take_flag(L, 1, True))
     return 1
 

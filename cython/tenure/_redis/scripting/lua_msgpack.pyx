@@ -1,4 +1,4 @@
-"""MessagePack; see `lua_msgpack.pxd`.
+"""Implements the `cmsgpack` library for Lua scripts.
 
 A number goes as an integer when it is one. A table whose keys are exactly 1 to n is an array, also when it is empty.
 Tables in more than 16 others are written as nil. Bytes and text are the same here: strings.

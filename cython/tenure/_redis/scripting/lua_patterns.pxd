@@ -1,7 +1,7 @@
 """string.find, match, gmatch and gsub for scripts, as Lua 5.1 has them, but within limits of time.
 
-Lua's own search tries one way after the other, and a pattern of thirty bytes can keep it busy for years; nothing can end it
-from outside. This one looks at the clock.
+Lua's own matcher backtracks and cannot be interrupted, so a pattern of thirty bytes can run for years. This one checks
+the clock.
 """
 
 from tenure._redis.scripting.lua cimport State

@@ -1,4 +1,4 @@
-"""See `lua_patterns.pxd`.
+"""A matcher for Lua 5.1's patterns that obeys a script's time limit.
 
     item       one byte: a letter, `.`, `%a`, `[set]`; then maybe `*`, `+`, `-` or `?`
     (...)      captures what is between; `()` captures the place

@@ -1,4 +1,4 @@
-"""See `lua_replies.pxd`."""
+"""Converts Redis replies to Lua values and back, by Redis's rules."""
 
 from libc.math cimport isnan
 from libc.stdint cimport INT64_MIN, int64_t, uint64_t

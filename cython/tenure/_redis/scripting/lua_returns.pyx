@@ -1,8 +1,8 @@
-"""See `lua_returns.pxd`.
+"""Puts parentheses around tail calls in a script, so that errors keep their line numbers.
 
-Parentheses cut what a call returns to one value. Of a script nobody looks at more; within its functions they are for calls
-alone that never return more: those of `redis` and `cjson`, `error`, and names that the script itself gives to `redis.call`
-and uses for nothing else. The text is known to be one that Lua understands.
+Parentheses cut what a call returns to one value. Only a script's first result is used. Inside its functions, they are
+added only to calls that return one value: those of `redis` and `cjson`, `error`, and names that the script itself gives
+to `redis.call` and uses for nothing else. The text is known to be one that Lua understands.
 """
 
 from libc.stdint cimport uint32_t

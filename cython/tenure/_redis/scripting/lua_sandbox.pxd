@@ -1,4 +1,4 @@
-"""Interpreters: made with what scripts may use, kept for the next script, given back when they took too much."""
+"""Creates sandboxed Lua interpreters, keeps them for reuse, and frees those that have grown too large."""
 
 from libc.stdint cimport uint32_t
 
@@ -6,7 +6,7 @@ from tenure._redis.scripting.lua cimport Hook
 from tenure._redis.scripting.lua_interpreter cimport Interpreter
 from tenure._store.node cimport Key
 
-# One that is nobody's, of this thread's spare ones or a new one; null without memory.
+# An unused interpreter, from this thread's spares or new; null without memory.
 cdef Interpreter* take_interpreter(Hook hook) noexcept nogil
 cdef void give_interpreter(Interpreter* i) noexcept nogil
 # A coroutine that was left in the middle is not used again. False without memory.

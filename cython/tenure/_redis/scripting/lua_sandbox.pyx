@@ -1,9 +1,8 @@
-"""What scripts see, and what they may take.
+"""The Lua sandbox: what scripts can access, and how much memory they may use.
 
-Scripts of everybody share an interpreter, one after the other. So nothing that they can reach can be changed: a table that
-Redis protects is seen here through an empty one, which asks it for everything and refuses to be written to. Functions that
-could reach behind that, or load compiled code, are replaced (`PRELUDE`), and so are those of coroutines: a coroutine that
-is left because the host wants its thread back is not one that yielded.
+All clients' scripts take turns in one interpreter, so nothing that they can reach may be changed. Each table that Redis
+protects is exposed through an empty read-only proxy. `PRELUDE` replaces the functions that could bypass that or load
+bytecode. It also replaces the coroutine functions, so that a pause for the host does not look like a yield.
 
 The state's own allocator is asked for memory within a limit; beyond it Lua raises an error.
 """
@@ -56,7 +55,7 @@ cdef enum:
     MOST_BYTES = 256 << 20      # of a state
     KEPT_BYTES = 16 << 20       # ... that is used again
     KEPT_SPARE = 4
-    HOOK_INSTRUCTIONS = 10000   # between two looks at the clock: some 50 us
+    HOOK_INSTRUCTIONS = 10000   # between two clock checks: about 50 us
 
 cdef const char* PRELUDE
 PRELUDE = b"""

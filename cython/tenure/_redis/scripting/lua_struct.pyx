@@ -1,4 +1,4 @@
-"""Packed numbers; see `lua_struct.pxd`.
+"""Implements the `struct` library for Lua scripts, with these format letters:
 
     > <         the highest, the lowest byte first        ![n]    numbers stand at multiples of their size, up to n
     b B h H     signed and unsigned, of 1 and 2 bytes     l L T   of 8        i[n] I[n]   of n, or 4

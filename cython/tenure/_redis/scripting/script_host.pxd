@@ -1,5 +1,4 @@
-"""What surrounds a script inside of Lua: it begins with its arguments, and ends with a reply or an error. Functions for Lua;
-`lua_sandbox.pyx` puts them around every script."""
+"""The C functions that `lua_sandbox.pyx` wraps around every script, to pass its arguments and build its reply."""
 
 from tenure._redis.scripting.lua cimport State
 

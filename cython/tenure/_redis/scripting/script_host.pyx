@@ -1,4 +1,4 @@
-"""See `script_host.pxd`."""
+"""The functions that wrap each Lua script: they pass its arguments, and turn its result or error into a reply."""
 
 from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf
@@ -129,7 +129,7 @@ cdef int end_script(State* L) noexcept nogil:
     if lua.toboolean(L, 1):
         say_value(L, i.call, i.inner.protocol, 0)
         return 0
-    if not i.failed:            # without memory nobody is asked
+    if not i.failed:            # Lua calls no error handler when it is out of memory
         i.text.clear()
         put(&i.text, b"ERR Error running script ", 25)
         put(&i.text, i.name.data, i.name.size)

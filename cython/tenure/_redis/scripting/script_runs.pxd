@@ -1,4 +1,4 @@
-"""Running a script: as a read or a unit, in slices, within limits."""
+"""Runs a script, as a read or an atomic write, in time slices and within limits."""
 
 from libc.stdint cimport int64_t, uint32_t
 
@@ -13,11 +13,11 @@ cdef Interpreter* interpreter_for(Call* c) noexcept nogil
 cdef void run_script(
     Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
     bint read_only) noexcept nogil
-# Of a script that is paused: what Redis says to everybody else while it runs for so long; null: not yet.
+# The BUSY error that other clients get once the paused script has run for too long; null before that.
 cdef const char* busy_with(const Call* paused) noexcept nogil
 # SCRIPT KILL, FUNCTION KILL: the script that is paused ends instead of going on.
 cdef void kill_script(Call* c, bint of_library) noexcept nogil
-# After so long others are told that they have to wait.
+# How long a script may run before other clients get BUSY.
 cdef int64_t busy_after_ms() noexcept nogil
 # How many of the arguments behind the third are keys. False: the reply says what is wrong with that.
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil

@@ -1,8 +1,9 @@
-"""Scripts run in a coroutine that can be left at any time.
+"""Runs scripts in a coroutine that can be suspended at any time.
 
-A hook looks at the clock now and then. A *unit* that may pause is left after a millisecond and goes on when its caller
-wants; a *read* is left for good then, and made again as a unit. So is a script that turned out to write though it was tried
-as a read, or that found no room: its coroutine is thrown away, and the store goes back.
+A hook checks the clock periodically. After a millisecond, an atomic write that may pause is suspended until its caller
+resumes it, and a read is abandoned and run again as an atomic write. The same happens to a script that was tried as a
+read but writes. Whenever a script is abandoned, also for lack of room, its coroutine is discarded and the store rolls
+back.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t

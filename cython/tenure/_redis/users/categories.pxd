@@ -1,4 +1,4 @@
-"""Categories: names for groups of commands, by which users are given rights, and which COMMAND tells."""
+"""ACL categories: named groups of commands, used in permissions and reported by COMMAND."""
 
 from libc.stdint cimport int32_t
 

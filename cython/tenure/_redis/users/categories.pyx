@@ -1,4 +1,4 @@
-"""See `categories.pxd`. Most follow from what the table says of a command anyway; a few commands stand elsewhere with Redis."""
+"""Assigns commands to ACL categories. Most follow from the command table; Redis classifies a few differently."""
 
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strstr

@@ -1,4 +1,4 @@
-"""ACL SETUSER and ACL DELUSER, as units: the lines of `users.pxd` are changed here.
+"""ACL SETUSER and ACL DELUSER: atomic writes that change the user lines described in `users.pxd`.
 
 Clients' members send them under names of their own, `tenure.user` and `tenure.users.gone`.
 """
@@ -364,7 +364,7 @@ cdef bint keep(Call* c, const Vec[char]* text) noexcept nogil:
     return changed(c, put_string(&c.store.head, OWN_DATABASE, key_from(b"users"), 0, value))
 
 
-# ------------------------------------------------------------------------------------------------------------- the units
+# ---------------------------------------------------------------------------------------------------------- the commands
 
 cdef bint is_name(Key name) noexcept nogil:
     cdef uint32_t i

@@ -1,4 +1,4 @@
-"""Users, and who may do what.
+"""ACL users and their permissions.
 
 All users of a group are one text in the group's own database. Each has a line, in the form in which ACL LIST tells it:
 
@@ -45,7 +45,7 @@ cdef enum Refusal:
     REFUSED_COMMAND
     REFUSED_KEY
     REFUSED_CHANNEL
-    REFUSED_PATTERN             # of SORT: it could look at any key
+    REFUSED_PATTERN             # a SORT pattern could read any key
 
 # The text. `version`: of its last change; 0: there is none.
 cdef Key users_in(const char* base, const Root* root, uint64_t* version) noexcept nogil
@@ -63,7 +63,7 @@ cdef void user_release(User* user) noexcept nogil
 cdef bint user_has_password(const User* user, Key password) noexcept nogil
 # Whether it may hear a channel, or all that fit a pattern.
 cdef bint user_may_hear(const User* user, Key name, bint is_pattern) noexcept nogil
-# What is said to who was refused, with a zero behind it; `into` has REFUSAL_BYTES.
+# Writes the zero-terminated error for a refused client. `into` has REFUSAL_BYTES.
 cdef void tell_refusal(Refusal why, const Command* command, char* into) noexcept nogil
 # Whether it may do this, whose arguments are as many as the command needs. `at`: which argument was refused.
 cdef Refusal user_may(

@@ -1,4 +1,4 @@
-"""See `users.pxd`."""
+"""Parses the stored lines of ACL users, and checks passwords and permissions against them."""
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
