@@ -55,7 +55,7 @@ cdef enum:
     MAX_EPOLL = 64
     TICK_NS = 10000000
     CALL_LIMIT_NS = 5000000000
-    LOOK_NS = 100000000             # how often a caller checks for a failure
+    CHECK_NS = 100000000             # how often a caller checks for a failure
     WAKEUP_TOKEN = 0                # peer i has the token i + 1
 
 READ = FRAME_READ
@@ -273,7 +273,7 @@ cdef int call_once(Skeleton* s, SkeletonCall* call, int32_t kind) noexcept nogil
         now_ns = clock_monotonic_ns()
         if now_ns >= deadline_ns:
             return ETIMEDOUT
-        futex_wait(&call.done, 0, now_ns + LOOK_NS)
+        futex_wait(&call.done, 0, now_ns + CHECK_NS)
     return 0
 
 

@@ -7,7 +7,7 @@
 
 namespace tenure {
 
-constexpr int64_t NOBODY_WAITS = INT64_MAX;
+constexpr int64_t NO_WAITERS = INT64_MAX;
 
 struct AppliedWord {
     alignas(64) std::atomic<int64_t> index;           // a cache line of its own: every fence reads it
@@ -20,7 +20,7 @@ struct AppliedWord {
 inline AppliedWord* applied_new() noexcept {
     void* memory = ::operator new(sizeof(AppliedWord), std::align_val_t{alignof(AppliedWord)}, std::nothrow);
     if (memory == nullptr) return nullptr;
-    return new (memory) AppliedWord{{0}, {NOBODY_WAITS}, {0}, {0}, {1}};
+    return new (memory) AppliedWord{{0}, {NO_WAITERS}, {0}, {0}, {1}};
 }
 
 inline AppliedWord* applied_retain(AppliedWord* applied) noexcept {

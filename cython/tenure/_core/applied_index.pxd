@@ -9,7 +9,7 @@ from libcpp.atomic cimport atomic
 
 
 cdef extern from "tenure/_core/applied_index.hpp" namespace "tenure" nogil:
-    const int64_t NOBODY_WAITS
+    const int64_t NO_WAITERS
 
     cdef cppclass AppliedWord:
         atomic[int64_t] index

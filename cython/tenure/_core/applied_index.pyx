@@ -1,7 +1,7 @@
 """The applied index: published by the thread that applies, awaited by threads that need an entry's effects.
 
 Waiters record the smallest awaited index in `lowest_wanted`. The writer makes a system call only when that index is
-reached, and then one for all waiters: it resets `lowest_wanted` to NOBODY_WAITS, increments `round`, and wakes the
+reached, and then one for all waiters: it resets `lowest_wanted` to NO_WAITERS, increments `round`, and wakes the
 threads that sleep on the old round. Waiters whose index is not reached yet register again.
 
 Why no wakeup is lost. A waiter (1) reads `round`, (2) registers its index, (3) reads the applied index, and (4) sleeps
@@ -26,7 +26,7 @@ cdef int64_t SLICE_NS = 50_000_000                        # the main thread look
 
 cdef void wake_all(AppliedWord* applied) noexcept nogil:
     # seq_cst: step c of the argument above
-    applied.lowest_wanted.exchange(NOBODY_WAITS, memory_order_seq_cst)
+    applied.lowest_wanted.exchange(NO_WAITERS, memory_order_seq_cst)
     # release: a waiter that finds the new round also finds what was published before it
     applied.round.fetch_add(1, memory_order_release)
     futex_wake_all(&applied.round)

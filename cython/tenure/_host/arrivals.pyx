@@ -22,7 +22,7 @@ from tenure._host.replica cimport Replica
 from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
-from tenure._raft.membership_status cimport raft_word_of
+from tenure._raft.membership_status cimport raft_acknowledged_by
 from tenure._raft.raft cimport raft_report_unreachable
 from tenure._raft.types cimport MSG_SNAP, Message
 
@@ -76,20 +76,20 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
 cdef void connected(void* context, uint64_t peer) noexcept nogil:
     cdef Host* host = <Host*>context
     cdef uint32_t i
-    peer_info_reached(&host.acquaintances, peer)
-    links_greet(&host.neighbours, &host.acquaintances, own_member(host), host.transport, peer)
+    peer_info_reached(&host.peer_infos, peer)
+    links_greet(&host.peer_links, &host.peer_infos, own_member(host), host.transport, peer)
     for i in range(host.fronts_count):
         host.fronts[i].reached(host.fronts[i].self, peer)
 
 
 cdef void greeted(Host* host, uint64_t by, const char* bytes, uint32_t size, bint stranger) noexcept nogil:
     cdef Member* m = own_member(host)
-    if not peer_info_greeted(&host.acquaintances, m, by, bytes, size, stranger):
+    if not peer_info_greeted(&host.peer_infos, m, by, bytes, size, stranger):
         return
     links_data(
-        &host.neighbours, by, bytes + sizeof(Greeting), size - <uint32_t>sizeof(Greeting),
-        peer_info_shares_group(&host.acquaintances, m, by))
-    if peer_info_refutes(&host.acquaintances, m, by):
+        &host.peer_links, by, bytes + sizeof(Greeting), size - <uint32_t>sizeof(Greeting),
+        peer_info_shares_group(&host.peer_infos, m, by))
+    if peer_info_refutes(&host.peer_infos, m, by):
         member_fail(m, OUTCOME_BEGUN_ANEW, OUTCOME_UNKNOWN)
 
 
@@ -101,13 +101,13 @@ cdef void introduced(void* context, uint64_t stranger, uint32_t kind, const char
 cdef void refused(void* context, uint64_t by, uint64_t to, const Refused* why, bint here) noexcept nogil:
     cdef Host* host = <Host*>context
     if by != own_member(host).id:       # a connection to itself, by an old address
-        peer_info_refused(&host.acquaintances, by, why, here)
+        peer_info_refused(&host.peer_infos, by, why, here)
         identity_refused(&host.identity, by, to, why, here, clock_now_ns())
 
 
 cdef void explain(void* context, uint64_t peer, Refused* why) noexcept nogil:
     cdef Member* m = own_member(<Host*>context)
-    raft_word_of(m.raft, peer, &why.word_term, &why.word_index)
+    raft_acknowledged_by(m.raft, peer, &why.word_term, &why.word_index)
     why.group_nonce = m.raft.group_nonce
 
 

@@ -13,7 +13,7 @@ from tenure._raft.state cimport Raft
 
 # The initial state is all zeros. Times are CLOCK_MONOTONIC.
 cdef struct DiskLag:
-    int64_t looked_ns           # the last check
+    int64_t checked_ns           # the last check
     int64_t behind_ns           # since when a majority without this disk has more than it; 0 = none has
     int64_t lost_ns             # the accumulated lag
 

@@ -9,7 +9,7 @@ cdef enum:
     TOLERATED_NS = 100000000    # disks differ by so much at times
     HAND_OVER_NS = 3000000000   # so much time was lost: more than an election costs
     FADES = 8                   # the lag decays this many times more slowly than it grows
-    LONGEST_LOOK_NS = 500000000 # longer gaps mean a paused process, not a slow disk
+    LONGEST_GAP_NS = 500000000 # longer gaps mean a paused process, not a slow disk
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:
@@ -34,9 +34,9 @@ cdef uint64_t best_without(const Raft* r) noexcept nogil:
 
 
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil:
-    cdef int64_t passed_ns = min(monotonic_ns - lag.looked_ns, <int64_t>LONGEST_LOOK_NS)
+    cdef int64_t passed_ns = min(monotonic_ns - lag.checked_ns, <int64_t>LONGEST_GAP_NS)
     cdef uint64_t successor
-    lag.looked_ns = monotonic_ns
+    lag.checked_ns = monotonic_ns
     if r.role != LEADER:
         lag.behind_ns = lag.lost_ns = 0
         return 0

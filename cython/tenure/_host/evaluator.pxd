@@ -53,7 +53,7 @@ cdef struct Evaluator:
     uint64_t own_committed      # the last of its entries that took effect
     int32_t own_loss            # the outcome of the first that did not; OUTCOME_OK: none was lost
     int64_t collect_at_ns       # CLOCK_MONOTONIC
-    int64_t look_at_ns          # when to check for callers that have given up
+    int64_t check_at_ns          # when to check for callers that have given up
     int64_t now_ms              # the group's time when last read; never decreases while this member leads
     int64_t date_at_ns          # CLOCK_MONOTONIC: when the date is compared with the voters' wall clocks next
 

@@ -56,7 +56,7 @@ cdef enum:
     HELD_BYTES = 64 << 20
     ENTRY_BYTES = 1 << 19           # an entry that has grown beyond it is closed
     COLLECT_EVERY_NS = 100000000
-    LOOK_EVERY_NS = 50000000
+    CHECK_EVERY_NS = 50000000
     PASS_NS = 1000000
     GATHER_NS = 1000000             # no more than a round to a quorum nearby takes under load
     ASIDE_EVERY_NS = 20000000
@@ -428,7 +428,7 @@ cdef void refuse_held(Evaluator* e, int32_t code) noexcept nogil:
     e.held_bytes = 0
 
 
-cdef bint answer_aside(Evaluator* e, const Request* r) noexcept nogil:
+cdef bint answer_during_pause(Evaluator* e, const Request* r) noexcept nogil:
     """Try to answer a request while another is paused. True: it took ownership of the request."""
     cdef Blob* answer
     e.aside.clear()
@@ -442,7 +442,7 @@ cdef bint answer_aside(Evaluator* e, const Request* r) noexcept nogil:
     return True
 
 
-cdef void answer_held_aside(Evaluator* e, int64_t now_ns) noexcept nogil:
+cdef void answer_held_during_pause(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef Vec[Request] held
     cdef size_t i
     if e.held.size == 0 or now_ns < e.aside_at_ns:
@@ -453,7 +453,7 @@ cdef void answer_held_aside(Evaluator* e, int64_t now_ns) noexcept nogil:
     memset(&e.held, 0, sizeof(e.held))
     e.held_bytes = 0
     for i in range(held.size):
-        if not answer_aside(e, &held.data[i]):
+        if not answer_during_pause(e, &held.data[i]):
             hold(e, &held.data[i])
     held.release()
 
@@ -463,14 +463,14 @@ cdef inline bint time_is_up(int64_t deadline_ns, size_t count) noexcept nogil:
     return clock_monotonic_coarse_ns() > deadline_ns or ((count & 15) == 15 and clock_monotonic_ns() > deadline_ns)
 
 
-cdef inline bint lacks_company(const Evaluator* e, size_t count, uint64_t bytes) noexcept nogil:
+cdef inline bint batch_is_small(const Evaluator* e, size_t count, uint64_t bytes) noexcept nogil:
     """Whether `count` requests of `bytes`, with those held, are fewer than are under way, and less than an entry."""
     return e.held.size - e.held_from + count < e.under_way and e.held_bytes + bytes < ENTRY_BYTES
 
 
 cdef inline bint gathers(const Evaluator* e) noexcept nogil:
     """Whether the held requests keep waiting for a larger batch."""
-    return e.gather_until_ns != 0 and lacks_company(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
+    return e.gather_until_ns != 0 and batch_is_small(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
 
 
 cdef int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil:
@@ -485,7 +485,7 @@ cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t m
     if count < e.under_way:
         for i in range(count):
             bytes += requests[i].size
-        if lacks_company(e, count, bytes):
+        if batch_is_small(e, count, bytes):
             e.gather_until_ns = monotonic_ns + GATHER_NS
 
 
@@ -513,7 +513,7 @@ cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size
             and not time_is_up(deadline_ns, i)
         ):
             evaluate(e, &r, now_ns)
-        elif e.paused.request == NULL or not answer_aside(e, &r):
+        elif e.paused.request == NULL or not answer_during_pause(e, &r):
             hold(e, &r)
     if e.paused.request == NULL and (e.open != NULL or e.machine.entry_bytes(e.member.machine.self)):
         close_batch(e, now_ns)
@@ -530,7 +530,7 @@ cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
     if e.paused.request != NULL:
         code = e.machine.resume(e.member.machine.self, &e.answer, caller_gave_up(&e.paused.caller))
         if code == EVALUATION_PAUSED:
-            answer_held_aside(e, now_ns)
+            answer_held_during_pause(e, now_ns)
             return True
         r = e.paused
         e.paused.request = NULL
@@ -616,8 +616,8 @@ cdef void follow_date(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexce
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
     if e.member.raft.failed != OK or not follow_role(e, now_ns):
         return
-    if e.waiting.size and monotonic_ns >= e.look_at_ns:
-        e.look_at_ns = monotonic_ns + LOOK_EVERY_NS
+    if e.waiting.size and monotonic_ns >= e.check_at_ns:
+        e.check_at_ns = monotonic_ns + CHECK_EVERY_NS
         drop_those_who_left(e)
     if e.paused.request != NULL:
         return
@@ -641,5 +641,5 @@ cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil:
         return INT64_MAX
     due_ns = max(e.collect_at_ns, until_ns(e, e.machine.due_ms(e.member.machine.self)))
     if e.waiting.size:
-        due_ns = min(due_ns, min(e.look_at_ns, until_ns(e, e.machine.patience_ms(e.member.machine.self))))
+        due_ns = min(due_ns, min(e.check_at_ns, until_ns(e, e.machine.patience_ms(e.member.machine.self))))
     return due_ns

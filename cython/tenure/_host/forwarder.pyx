@@ -51,7 +51,7 @@ cdef enum:
     WAITING_BYTES = 64 << 20            # of commands that were not handed on
     PATIENCE_NS = 200000000
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
-    LOOK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
+    CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
     MOST_LOST = 2
     LAST_ANSWERS_NS = 50000000          # of a peer that is gone: they may be in this host's sockets already
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
@@ -775,7 +775,7 @@ cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil:
     if f.sent_count > f.patient_count or anything_waits(f):
         return 0
-    return f.pass_ns + LOOK_EVERY_NS if f.sent_count else INT64_MAX
+    return f.pass_ns + CHECK_EVERY_NS if f.sent_count else INT64_MAX
 
 
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil:

@@ -139,8 +139,8 @@ cdef void host_free(Host* host) noexcept nogil:
         forwarder_free(host.replicas.data[i].forwarder)
         evaluator_free(host.replicas.data[i].evaluator)
         member_release(host.replicas.data[i].member)
-    links_release(&host.neighbours)
-    peer_info_release(&host.acquaintances)
+    links_release(&host.peer_links)
+    peer_info_release(&host.peer_infos)
     host.replicas.release()
     if host.shared != NULL:
         while queue_pop_batch(&host.shared.events, &event, 1):

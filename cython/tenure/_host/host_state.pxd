@@ -63,9 +63,9 @@ cdef struct Host:
     Snapshotter* snapshotter
     Vec[Replica] replicas       # by group: number g is at place g
     size_t turn                 # the group that goes first in a pass
-    int64_t look_ns             # CLOCK_MONOTONIC: when every group next gets a turn, even if idle
-    PeerLinks neighbours
-    PeerInfos acquaintances
+    int64_t check_ns             # CLOCK_MONOTONIC: when every group next gets a turn, even if idle
+    PeerLinks peer_links
+    PeerInfos peer_infos
     Identity identity
     uint32_t agreed             # kinds of changes that the state machines were told of
 

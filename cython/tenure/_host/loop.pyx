@@ -60,7 +60,7 @@ cdef enum:
     MAX_DONE = 256              # finished writes taken at once
     MAX_EPOLL = 64
     APPLY_NS = 1000000
-    LOOK_NS = 1000000000
+    CHECK_NS = 1000000000
     REST_TICKS = 15             # longer than the usual heartbeat interval, far below an election timeout
 
 
@@ -118,7 +118,7 @@ cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_
         more = evaluator_step(r.evaluator, now_ns) or more
     if m.connected_index != m.raft.configuration_index:
         m.connected_index = m.raft.configuration_index
-        host.neighbours.reconfigured = True
+        host.peer_links.reconfigured = True
     return forwarder_applied(r.forwarder) or more
 
 
@@ -141,11 +141,11 @@ cdef bint process(Host* host) noexcept nogil:
         at = at + 1 if at + 1 < host.replicas.size else 0
     host.turn = at
     identity_step(&host.identity, now_ns, monotonic_ns)
-    if greeting_is_due(&host.acquaintances, own_member(host)):
-        host.neighbours.tell_at_ns = 0
+    if greeting_is_due(&host.peer_infos, own_member(host)):
+        host.peer_links.tell_at_ns = 0
         links_tick(
-            &host.neighbours, &host.acquaintances, own_member(host), host.transport, monotonic_ns)
-    if links_follow(&host.neighbours, &host.replicas, host.transport, monotonic_ns):
+            &host.peer_links, &host.peer_infos, own_member(host), host.transport, monotonic_ns)
+    if links_follow(&host.peer_links, &host.replicas, host.transport, monotonic_ns):
         member_members_changed(own_member(host))
     transport_flush(host.transport)
     return more
@@ -184,7 +184,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
 cdef void agree(Host* host, int64_t monotonic_ns) noexcept nogil:
     """Tells the state machines which kinds of changes every member understands."""
     cdef uint32_t agreed = peer_info_agreed(
-        &host.acquaintances, own_member(host), host.config.trial_ns, monotonic_ns)
+        &host.peer_infos, own_member(host), host.config.trial_ns, monotonic_ns)
     cdef Member* m
     cdef size_t i
     if agreed == host.agreed:
@@ -206,17 +206,17 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
         beat_together(host, count)
     for i in range(host.replicas.size):
         tick_one(host, &host.replicas.data[i], count, now_ns, monotonic_ns)
-    if monotonic_ns >= host.look_ns:        # delayed retries have no other wakeup
-        host.look_ns = monotonic_ns + LOOK_NS
+    if monotonic_ns >= host.check_ns:        # delayed retries have no other wakeup
+        host.check_ns = monotonic_ns + CHECK_NS
         for i in range(host.replicas.size):
             host.replicas.data[i].awake = True
     if pinned_by != 0 and host.replicas.size > 1:
         r = replica_of(host, <uint32_t>(pinned_by - 1))
         if r != NULL and r.member.snapshots.pinned == 0:
             r.member.snapshots.pinned = r.member.raft.log.applied
-    links_tick(&host.neighbours, &host.acquaintances, own_member(host), host.transport, monotonic_ns)
+    links_tick(&host.peer_links, &host.peer_infos, own_member(host), host.transport, monotonic_ns)
     agree(host, monotonic_ns)
-    if peer_info_tick(&host.acquaintances, own_member(host), monotonic_ns):
+    if peer_info_tick(&host.peer_infos, own_member(host), monotonic_ns):
         member_status_changed(own_member(host))
     transport_tick(host.transport, monotonic_ns)
     for i in range(host.fronts_count):
@@ -239,7 +239,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
         if r.evaluator != NULL:
             due_ns = min(due_ns, evaluator_due_ns(r.evaluator))
         due_ns = min(due_ns, forwarder_due_ns(r.forwarder))
-    due_ns = min(due_ns, links_due_ns(&host.neighbours))
+    due_ns = min(due_ns, links_due_ns(&host.peer_links))
     for i in range(host.fronts_count):
         due_ns = min(due_ns, host.fronts[i].due_ns(host.fronts[i].self))
     if due_ns <= next_tick_ns:

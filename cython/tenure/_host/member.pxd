@@ -17,7 +17,7 @@ from tenure._host.member_state cimport (
     BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, EVENT_FAILED, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_ROLE, EVENT_SLOW_DISK,
     EVENT_STALLED, EVENT_MEMBERSHIP_STATUS, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_RAISED, OUTCOME_REFUSED,
-    OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, Mark, Member,
+    OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, SkipEntry, Member,
     MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
     SnapshotPeer, StateHash, Transfer,
 )

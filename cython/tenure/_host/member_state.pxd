@@ -73,7 +73,7 @@ cdef struct Applied:
     Blob* value
     int32_t code                # OUTCOME_OK or OUTCOME_REFUSED
 
-cdef struct Mark:
+cdef struct SkipEntry:
     uint64_t index              # the index of the skipped command
     uint64_t entry              # the index of the skip entry
     bint heeded
@@ -91,7 +91,7 @@ cdef struct PythonMachine:
     uint64_t handed             # the last entry that its thread was given
     uint64_t behind             # no reads until this index is applied again; 0 = it is at `applied`
     # See skipped_commands.pyx.
-    Vec[Mark] marks
+    Vec[SkipEntry] marks
     uint64_t passed             # a leader has announced commits up to here
     uint64_t first_term         # of the first leader that this process has known; 0 = none yet
     uint64_t raised             # the machine raised at this index, and no decision is known; 0 = none
@@ -182,7 +182,7 @@ cdef struct MemberSnapshots:
     int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
     bint running                # this member is taking a snapshot
     bint held_back              # entries are kept for a member that seems to be there and lacks them
-    int64_t look_ns             # CLOCK_MONOTONIC: when that is checked again
+    int64_t check_ns             # CLOCK_MONOTONIC: when that is checked again
     bint renew                  # the file of `latest` is damaged
     uint64_t pinned             # this group's entries up to here keep many old segments alive; 0 = none
 

@@ -8,7 +8,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._host.member_state cimport Mark, Member
+from tenure._host.member_state cimport SkipEntry, Member
 from tenure._raft.types cimport ENTRY_HOST, Entry
 
 cdef enum:
@@ -56,7 +56,7 @@ cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil:
 
 cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil:
     cdef HostEntry said
-    cdef Mark mark
+    cdef SkipEntry mark
     cdef size_t i = m.python.marks.size
     while count and i > 0:
         i -= 1

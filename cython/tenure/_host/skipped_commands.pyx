@@ -29,7 +29,7 @@ from libc.stdint cimport int64_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._host.gauges cimport gauge_set
-from tenure._host.member_state cimport OUTCOME_DIVERGED, OUTCOME_RAISED, Mark, Member
+from tenure._host.member_state cimport OUTCOME_DIVERGED, OUTCOME_RAISED, SkipEntry, Member
 from tenure._host.python_machine cimport python_give_up, python_go_back
 from tenure._host.skip_entries cimport DECISION_SKIP, has_skip_entry, skip_entry_encode, skip_decision
 from tenure._raft.log cimport log_term
@@ -49,7 +49,7 @@ cdef int diverged(Member* m, uint64_t index) noexcept nogil:
 
 cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
     """A skip entry was committed. Handle the case that its command was already applied here."""
-    cdef Mark* mark
+    cdef SkipEntry* mark
     cdef bint again = False
     cdef size_t i
     for i in range(m.python.marks.size):

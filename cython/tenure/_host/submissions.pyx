@@ -97,7 +97,7 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         waiter_answer(s.waiter, OUTCOME_OK, m.raft.configuration_index, m.raft.term, m.raft.lead, member_members(m))
         s.waiter = NULL
     elif s.kind == SUBMIT_MEMBERSHIP_STATUS:
-        waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peer_info_report(&host.acquaintances))
+        waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peer_info_report(&host.peer_infos))
         s.waiter = NULL
     elif s.kind == SUBMIT_ASSIGN:
         transport_send_data(
@@ -105,10 +105,10 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         answer(s, m, OUTCOME_OK)
     elif s.kind == SUBMIT_MEET:
         links_meet(
-            &host.neighbours, host.transport, s.argument, s.payload.bytes(), s.payload.size, clock_monotonic_ns())
+            &host.peer_links, host.transport, s.argument, s.payload.bytes(), s.payload.size, clock_monotonic_ns())
         answer(s, m, OUTCOME_OK)
     elif s.kind == SUBMIT_PEERS:
-        peers = links_peers(&host.neighbours, &host.replicas, host.transport, clock_monotonic_ns())
+        peers = links_peers(&host.peer_links, &host.replicas, host.transport, clock_monotonic_ns())
         waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peers)
         s.waiter = NULL
     elif s.kind == SUBMIT_SNAPSHOT:

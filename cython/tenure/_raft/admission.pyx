@@ -20,7 +20,7 @@ from libc.stdint cimport int64_t, uint64_t
 from tenure._raft.election cimport become_follower, vote_is_forbidden
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, GUARD_LOST_DISK, GUARD_NONCE, GUARD_WORD, guard_on
 from tenure._raft.log cimport log_last_index
-from tenure._raft.membership_status cimport ends_before, founders_digest, is_founding, raft_is_blank, word_note
+from tenure._raft.membership_status cimport ends_before, founders_digest, is_founding, raft_is_blank, lost_ack_note
 from tenure._raft.outbox cimport outbox
 from tenure._raft.progress cimport progress_of
 from tenure._raft.state cimport Progress, Raft
@@ -176,10 +176,10 @@ cdef void note_word(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
         become_follower(r, term, NO_MEMBER)
     elif r.role != FOLLOWER:
         become_follower(r, r.term, NO_MEMBER)
-    word_note(r, term, index)
+    lost_ack_note(r, term, index)
 
 
-cdef int raft_note_word(Raft* r, uint64_t term, uint64_t index, int64_t now_ns) noexcept nogil:
+cdef int raft_note_acknowledged(Raft* r, uint64_t term, uint64_t index, int64_t now_ns) noexcept nogil:
     if r.failed == OK and r.config.found_by_all:
         r.now_ns = now_ns
         note_word(r, term, index)

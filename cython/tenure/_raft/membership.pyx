@@ -180,7 +180,7 @@ cdef void abort_transfer(Raft* r) noexcept nogil:
         r.transferee = NO_MEMBER
 
 
-cdef void feed_everybody(Raft* r) noexcept nogil:
+cdef void append_to_all(Raft* r) noexcept nogil:
     """There is no reason to let a newcomer wait for the next heartbeat or proposal."""
     cdef size_t i
     for i in range(r.progress.size):
@@ -213,7 +213,7 @@ cdef void switch_configuration(Raft* r, const Changed* to) noexcept nogil:
     else:
         if committed:
             tell_commit(r)
-        feed_everybody(r)
+        append_to_all(r)
     abort_transfer(r)
     reads_on_switch(r)
     lease_update(r)

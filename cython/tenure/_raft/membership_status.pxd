@@ -21,7 +21,7 @@ cdef bint raft_is_behind(const Raft* r) noexcept nogil
 # Why this peer refused when it answered last.
 cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil
 # The last entry that a peer acknowledged to this process, as far as it remembers. False: nothing.
-cdef bint raft_word_of(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil
+cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil
 
 # ---- the founding entry
 
@@ -41,6 +41,6 @@ cdef bint is_founding(const Raft* r) noexcept nogil            # raft_is_foundin
 cdef bint is_first_founder(const Raft* r) noexcept nogil
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil         # this log, compared like votes
 # Records that this log ends before the acknowledged entry (term, index), and assumes a lost vote and promise.
-cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
-cdef void word_remember(Raft* r, Progress* p) noexcept nogil   # call when `match` has grown
-cdef void word_fulfilled(Raft* r) noexcept nogil               # call when the log has grown
+cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
+cdef void ack_remember(Raft* r, Progress* p) noexcept nogil   # call when `match` has grown
+cdef void lost_ack_clear(Raft* r) noexcept nogil               # call when the log has grown

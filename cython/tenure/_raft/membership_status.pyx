@@ -91,7 +91,7 @@ cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil:
     return REFUSED_NOT if p == NULL else <Refusal>p.refusal
 
 
-cdef bint raft_word_of(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil:
+cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil:
     cdef const Progress* p = find(r, id)
     if p == NULL or p.word_term == 0:
         return False
@@ -107,7 +107,7 @@ cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nog
     return term > last_term or (term == last_term and index > log_last_index(&r.log))
 
 
-cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     """Along with the entries, the member may have lost a vote and a promise to the leader of that time."""
     if r.term == term and r.vote == NO_MEMBER:
         r.vote = r.config.id    # the vote may already have been cast
@@ -118,7 +118,7 @@ cdef void word_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
         r.word_index = index
 
 
-cdef void word_remember(Raft* r, Progress* p) noexcept nogil:
+cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
     cdef uint64_t term
     if not log_term(&r.log, p.match, &term):
         return
@@ -127,7 +127,7 @@ cdef void word_remember(Raft* r, Progress* p) noexcept nogil:
         p.word_index = p.match
 
 
-cdef void word_fulfilled(Raft* r) noexcept nogil:
+cdef void lost_ack_clear(Raft* r) noexcept nogil:
     """An entry of the current leader's term implies all entries committed before its election, including those that no
     peer remembers this member acknowledging.
     """

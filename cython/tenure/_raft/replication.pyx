@@ -31,9 +31,9 @@ from tenure._raft.membership_status cimport (
     founders_digest,
     founding_decode,
     founding_is_unapplied,
-    word_fulfilled,
-    word_note,
-    word_remember,
+    lost_ack_clear,
+    lost_ack_note,
+    ack_remember,
 )
 from tenure._raft.outbox cimport commit_to_tell, outbox, outbox_reply
 from tenure._raft.progress cimport (
@@ -294,7 +294,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
         return  # acknowledges what was never sent
     if not (progress_matched(p, m.index) or (p.match == m.index and p.state == PROBE)):
         return
-    word_remember(r, p)
+    ack_remember(r, p)
     if p.state == PROBE:
         become_replicate(p)
     elif p.state == SNAPSHOT:
@@ -367,7 +367,7 @@ cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
         return False
     if not guard_on(r.config.guards_off, GUARD_WORD):
         return False
-    word_note(r, m.word_term, m.word_index)
+    lost_ack_note(r, m.word_term, m.word_index)
     reply = outbox(r, MSG_HEARTBEAT_RESP if m.type == MSG_HEARTBEAT else MSG_APP_RESP, m.from_)
     if reply != NULL:
         reply.reject = True
@@ -384,7 +384,7 @@ cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
         return
     if r.group_nonce == 0:
         r.group_nonce = nonce
-    word_fulfilled(r)
+    lost_ack_clear(r)
     if founding_is_unapplied(r) and founding_decode(&r.log.entries.data[0], NULL, &founders) == OK:
         if founders_digest(&founders) != founders_digest(&r.configuration) and not adopt(r, &founders, 0):
             fail(r, ERR_MEMORY)

@@ -9,7 +9,7 @@ from tenure._net.resp cimport (
     reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_raw, reply_set, reply_simple,
     resp_format, resp_integer, resp_is,
 )
-from tenure._store.effects cimport WHOLE_UNIT, end_of, key_find
+from tenure._store.effects cimport WHOLE_WRITE, end_of, key_find
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
 )
@@ -130,7 +130,7 @@ cdef bint say_no_room(Call* c) noexcept nogil:
     if size == 0:
         say_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
         return False
-    if size == WHOLE_UNIT:
+    if size == WHOLE_WRITE:
         snprintf(text, sizeof(text), b"ERR a command, script or transaction changes at most %llu bytes (max_unit_bytes)",
                  <unsigned long long>most)
     else:

@@ -146,7 +146,7 @@ cdef struct Running:
     Reader r                    # of a transaction: what comes behind it
     uint64_t left               # ... so many parts
     Savepoint before            # ... where all of it goes back to
-    size_t unit_at              # ... in the entry
+    size_t write_begins_at              # ... in the entry
 
 
 cdef int take_command(Reader* r, Arguments* into, uint32_t* database) noexcept nogil:
@@ -318,7 +318,7 @@ cdef int execute_parts(Running* t) noexcept nogil:
 
 cdef int end_transaction(Running* t, int code) noexcept nogil:
     cdef Call* c = &t.c
-    c.store.unit_at = t.unit_at
+    c.store.write_begins_at = t.write_begins_at
     if code != EVALUATION_DONE or c.full or c.lost:
         store_undo(c.store, &t.before)
         c.reply.clear()
@@ -340,7 +340,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
     memset(c, 0, sizeof(Call))
     store_atomic_write(store, now_ms, &t.before)
     t.is_transaction = True
-    t.unit_at = store.unit_at
+    t.write_begins_at = store.write_begins_at
     c.store = store
     c.now_ms = store.head.now_ms
     c.protocol = protocol

@@ -22,7 +22,7 @@ cdef enum:
     ENTRY_FORMAT = 1
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
-    WHOLE_UNIT = 1              # see Head.too_large
+    WHOLE_WRITE = 1              # see Head.too_large
     MOST_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
 
 cdef enum EffectCode:
@@ -42,7 +42,7 @@ cdef struct Head:
     # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
     # apply.
     uint64_t most_value
-    uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_UNIT; 0: there is no room
+    uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_WRITE; 0: there is no room
     uint32_t kinds              # the highest kind of effect that every member knows; 0: those that all builds know
     # The element that was written last, in `written`: another one of its collection needs no key.
     size_t element_end          # 0: none in this atomic write

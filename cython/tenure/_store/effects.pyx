@@ -67,7 +67,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
         h.too_large = size
         return False
     if h.written.size > h.most_value + MOST_BESIDES:        # the log would refuse the entry: nothing more is made for it
-        h.too_large = WHOLE_UNIT
+        h.too_large = WHOLE_WRITE
         return False
     return True
 

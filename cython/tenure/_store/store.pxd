@@ -43,7 +43,7 @@ cdef struct Store:
     uint64_t max_bytes          # above it whatever would grow is refused before it is evaluated
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
-    size_t unit_at              # where the current atomic write begins in it
+    size_t write_begins_at              # where the current atomic write begins in it
     uint8_t paused_language     # of the request that goes on (machine.pyx); 0 = none does
     void* paused                # ... and how far it has come: that language's
     Deduplication dedup

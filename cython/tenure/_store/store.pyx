@@ -224,7 +224,7 @@ cdef void store_follow(Store* s) noexcept nogil:
 cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept nogil:
     s.head.now_ms = max(max(now_ms, s.head.now_ms), <int64_t>s.versions.head.time_ms)
     s.head.begun = False
-    s.unit_at = s.entry.size
+    s.write_begins_at = s.entry.size
     if into != NULL:
         versions_save(s.versions, into)
 
@@ -233,14 +233,14 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
         return                  # the head was forgotten while the request was paused
     versions_return(s.versions, to)
-    s.entry.size = s.unit_at
+    s.entry.size = s.write_begins_at
     s.head.begun = False
     s.head.changed.clear()
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
 
 
 cdef bint store_changed(const Store* s) noexcept nogil:
-    return s.entry.size != s.unit_at
+    return s.entry.size != s.write_begins_at
 
 
 cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcept nogil:

@@ -196,7 +196,7 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
     return least
 
 
-cdef void look_at_readers(Versions* v) noexcept nogil:
+cdef void scan_readers(Versions* v) noexcept nogil:
     """What they have let go of can be freed from now on. Slots first: see `note_holds`."""
     v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))      # + 1: without pins, any replaced root may go
     if v.pinned_elsewhere != NULL:
@@ -277,7 +277,7 @@ cdef bint anything_to_free(const Versions* v) noexcept nogil:
 cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
     # relaxed: what is missed now is seen in the next pass
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
-        look_at_readers(v)
+        scan_readers(v)
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 
@@ -419,7 +419,7 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     replaced.version = max(record.version, (<const Root*>space_at(v.base, before)).version + 1)
     if not v.replaced.push(replaced):
         v.failed = True
-    look_at_readers(v)
+    scan_readers(v)
     free_some(v, changes_made(v) - v.counted + FREED_BESIDES)
     v.counted = changes_made(v)
     return True

@@ -95,7 +95,7 @@ def log() -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def verify(directory: str, as_json: bool) -> None:
     """Check whether a member could start from DIRECTORY. Changes nothing."""
-    with no_verdict_but_ours(directory):
+    with other_errors_exit_undecided(directory):
         verdict = judge(directory)
         if as_json:
             say(json.dumps({"verdict": verdict.code.name.lower(), **asdict(verdict)}))
@@ -126,7 +126,7 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
         )
 
     code = Exit.WHOLE
-    with no_verdict_but_ours(directory), LogReader(directory) as reader:
+    with other_errors_exit_undecided(directory), LogReader(directory) as reader:
         try:
             for segment, batch in batches(reader, data=data):
                 for record in filter(wanted, batch.records):
@@ -295,7 +295,7 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
 
 
 @contextmanager
-def no_verdict_but_ours(directory: str) -> Iterator[None]:
+def other_errors_exit_undecided(directory: str) -> Iterator[None]:
     """Give unrelated errors exit codes that cannot be mistaken for a result of the check."""
     from tenure.errors import TenureError
 

@@ -34,7 +34,7 @@ cdef int64_t packed(int kind, uint64_t id) noexcept nogil:
 
 cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
     """Choose a valid change for this process; 0 = none. `voters` counts the voters that would remain."""
-    cdef uint64_t* chance = &w.faults_chance
+    cdef uint64_t* chance = &w.faults_random
     cdef bint votes = ids_contain(c.voters, c.voters_count, id)
     cdef bint learns = ids_contain(c.learners, c.learners_count, id)
     cdef int64_t draw = random_below(chance, 4)
@@ -54,7 +54,7 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
 
 
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
-    cdef uint64_t* chance = &w.faults_chance
+    cdef uint64_t* chance = &w.faults_random
     cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
     cdef int64_t change
     cdef uint64_t id, first = <uint64_t>random_below(chance, w.count)

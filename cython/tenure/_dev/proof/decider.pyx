@@ -20,7 +20,7 @@ from tenure._dev.proof.stage cimport (
 )
 from tenure._dev.proof.wall_clocks cimport judge_time
 from tenure._dev.proof.world cimport (
-    OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_UNIT, VIOLATION_STATE_MACHINE, Row,
+    OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE, Row,
     absent, random_below,
 )
 from tenure._host.member cimport gauges_free, gauges_new
@@ -210,7 +210,7 @@ cdef bint number_of(World* w, Member* m, int64_t kind, const char* reply, int64_
         if not take_number(&at, &other):
             return False
         if other != number[0]:
-            violate(w, VIOLATION_PARTIAL_UNIT, m, 0, <uint64_t>number[0], <uint64_t>other)
+            violate(w, VIOLATION_PARTIAL_WRITE, m, 0, <uint64_t>number[0], <uint64_t>other)
     return True
 
 

@@ -57,7 +57,7 @@ cdef void faults_begin(World* w) noexcept nogil:
 cdef void next_fault(World* w, int32_t kind) noexcept nogil:
     cdef int64_t every = w.profile.every_ns[kind]
     if every > 0:
-        world_schedule(w, w.now_ns + every // 2 + random_below(&w.faults_chance, every), EV_FAULT, 0).a = kind
+        world_schedule(w, w.now_ns + every // 2 + random_below(&w.faults_random, every), EV_FAULT, 0).a = kind
 
 
 cdef void fault_event(World* w, Event* event) noexcept nogil:
@@ -86,7 +86,7 @@ cdef Member* current_leader(World* w) noexcept nogil:
 
 
 cdef Member* victim(World* w, Member* leader) noexcept nogil:
-    cdef uint64_t* chance = &w.faults_chance
+    cdef uint64_t* chance = &w.faults_random
     cdef Member* m
     if leader != NULL and random_below(chance, 100) < w.profile.leader_bias_percent:
         return leader
@@ -99,49 +99,49 @@ cdef Member* victim(World* w, Member* leader) noexcept nogil:
 cdef int32_t anybody_else(World* w, const Member* m) noexcept nogil:
     if w.count < 2:
         return m.at
-    return (m.at + 1 + <int32_t>random_below(&w.faults_chance, w.count - 1)) % w.count
+    return (m.at + 1 + <int32_t>random_below(&w.faults_random, w.count - 1)) % w.count
 
 
 cdef int64_t duration(World* w) noexcept nogil:
     """Short ones as often as long ones."""
     cdef int64_t most = w.profile.fault_max_ns
-    if random_below(&w.faults_chance, 2):
+    if random_below(&w.faults_random, 2):
         most = w.profile.fault_min_ns + (most - w.profile.fault_min_ns) // 8
-    return random_between(&w.faults_chance, w.profile.fault_min_ns, most)
+    return random_between(&w.faults_random, w.profile.fault_min_ns, most)
 
 
 cdef int64_t drawn_rate(World* w) noexcept nogil:
     """Every rate between the bounds; the bounds themselves one time in three."""
     cdef int64_t bound = w.profile.clock_rate_max_ppm
-    cdef int64_t draw = random_below(&w.faults_chance, 6)
+    cdef int64_t draw = random_below(&w.faults_random, 6)
     if draw == 0:
         return bound
     if draw == 1:
         return -bound
-    return random_between(&w.faults_chance, -bound, bound)
+    return random_between(&w.faults_random, -bound, bound)
 
 
 cdef void decide_partition(World* w, Fault* fault, const Member* m) noexcept nogil:
-    if random_below(&w.faults_chance, 100) < w.profile.one_way_percent:
-        fault.direction = 1 + <int32_t>random_below(&w.faults_chance, 2)
+    if random_below(&w.faults_random, 100) < w.profile.one_way_percent:
+        fault.direction = 1 + <int32_t>random_below(&w.faults_random, 2)
     fault.other = anybody_else(w, m)    # one link only
-    if random_below(&w.faults_chance, 100) < w.profile.isolate_percent:
+    if random_below(&w.faults_random, 100) < w.profile.isolate_percent:
         fault.other = -1
 
 
 cdef void decide_pause(World* w, Fault* fault) noexcept nogil:
-    fault.value = random_between(&w.faults_chance, w.profile.pause_min_ns, w.profile.pause_max_ns)
+    fault.value = random_between(&w.faults_random, w.profile.pause_min_ns, w.profile.pause_max_ns)
     fault.until_ns = 0
-    if random_below(&w.faults_chance, 100) < w.profile.pause_isolates_percent:
-        fault.from_ns = w.now_ns + random_below(&w.faults_chance, 200000000)
-        fault.until_ns = w.now_ns + fault.value + random_below(&w.faults_chance, 500000000)
+    if random_below(&w.faults_random, 100) < w.profile.pause_isolates_percent:
+        fault.from_ns = w.now_ns + random_below(&w.faults_random, 200000000)
+        fault.until_ns = w.now_ns + fault.value + random_below(&w.faults_random, 500000000)
 
 
 cdef void decide_crash(World* w, Fault* fault) noexcept nogil:
-    fault.until_ns = w.now_ns + random_between(&w.faults_chance, w.profile.down_min_ns, w.profile.down_max_ns)
-    fault.value = <int64_t>(random_next(&w.faults_chance) >> 1)
-    if random_below(&w.faults_chance, 2):
-        fault.reading_ns = 1 + random_below(&w.faults_chance, w.profile.clock_offset_max_ns)
+    fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.down_min_ns, w.profile.down_max_ns)
+    fault.value = <int64_t>(random_next(&w.faults_random) >> 1)
+    if random_below(&w.faults_random, 2):
+        fault.reading_ns = 1 + random_below(&w.faults_random, w.profile.clock_offset_max_ns)
         fault.rate_ppm = drawn_rate(w)
 
 
@@ -151,18 +151,18 @@ cdef bint decide_transfer(World* w, Fault* fault, const Member* leader) noexcept
     fault.member = leader.at
     fault.other = anybody_else(w, leader)
     fault.until_ns = 0
-    if random_below(&w.faults_chance, 100) < w.profile.transfer_cut_percent:
+    if random_below(&w.faults_random, 100) < w.profile.transfer_cut_percent:
         # The target becomes unreachable while it is being asked, or right after.
-        fault.direction = <int32_t>random_below(&w.faults_chance, 3)
-        fault.from_ns = w.now_ns + random_below(&w.faults_chance, 2 * w.profile.delay_max_ns)
+        fault.direction = <int32_t>random_below(&w.faults_random, 3)
+        fault.from_ns = w.now_ns + random_below(&w.faults_random, 2 * w.profile.delay_max_ns)
         fault.until_ns = w.now_ns + duration(w)
     return True
 
 
 cdef bint decide_jump(World* w, Fault* fault, const Member* m) noexcept nogil:
-    fault.value = random_below(&w.faults_chance, w.profile.clock_jump_max_ns)
+    fault.value = random_below(&w.faults_random, w.profile.clock_jump_max_ns)
     if m.alive and m.raft.role == LEADER and w.profile.clock_jump_leader_max_ns:
-        fault.value = random_below(&w.faults_chance, w.profile.clock_jump_leader_max_ns)
+        fault.value = random_below(&w.faults_random, w.profile.clock_jump_leader_max_ns)
     elif m.jumped_ns != 0 and w.now_ns - m.jumped_ns < 2 * w.profile.promise_ns:
         return False
     return fault.value > 0
@@ -190,9 +190,9 @@ cdef bint decide(World* w, Fault* fault) noexcept nogil:
     elif fault.kind == FAULT_CRASH:
         decide_crash(w, fault)
     elif fault.kind == FAULT_DISK_FAILURE:
-        fault.until_ns = w.now_ns + random_between(&w.faults_chance, w.profile.down_min_ns, w.profile.down_max_ns)
+        fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.down_min_ns, w.profile.down_max_ns)
     elif fault.kind == FAULT_CLOCK_FAILURE:
-        fault.until_ns = w.now_ns + random_between(&w.faults_chance, w.profile.pause_min_ns, w.profile.pause_max_ns)
+        fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.pause_min_ns, w.profile.pause_max_ns)
     elif fault.kind == FAULT_CLOCK_RATE:
         fault.rate_ppm = drawn_rate(w)
     elif fault.kind == FAULT_CLOCK_JUMP:
@@ -203,13 +203,13 @@ cdef bint decide(World* w, Fault* fault) noexcept nogil:
         if leader == NULL:
             return False
         fault.member = leader.at
-        fault.value = random_below(&w.faults_chance, w.profile.late_extension_max_ns)
+        fault.value = random_below(&w.faults_random, w.profile.late_extension_max_ns)
     elif fault.kind == FAULT_FORGET:
-        fault.member = <int32_t>random_below(&w.faults_chance, w.count)
+        fault.member = <int32_t>random_below(&w.faults_random, w.count)
     elif fault.kind == FAULT_CHANGE:
         return decide_change(w, fault, leader)
     elif fault.kind == FAULT_WIPE:
-        fault.until_ns = w.now_ns + random_between(&w.faults_chance, w.profile.down_min_ns, w.profile.down_max_ns)
+        fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.down_min_ns, w.profile.down_max_ns)
         return changes_can_spare(w, m, leader)
     elif fault.kind == FAULT_REPLACE:
         if leader == NULL:

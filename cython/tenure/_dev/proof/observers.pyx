@@ -67,7 +67,7 @@ cdef void has_it(World* w, const Member* m, int32_t at, uint64_t token) noexcept
     count(w, COUNT_LOCKS)
     mine.does = HOLDS
     mine.token = token
-    mine.until_ns = w.now_ns + random_below(&w.observers_chance, MOST_HELD_NS)
+    mine.until_ns = w.now_ns + random_below(&w.observers_random, MOST_HELD_NS)
 
 
 cdef void answered(
@@ -139,9 +139,9 @@ cdef void holder_step(World* w, Member* m, int32_t at, int64_t now_ns) noexcept 
     cdef Holder* mine = &w.holders[at]
     if mine.asks:
         return
-    if mine.does == REST and random_below(&w.observers_chance, 3) == 0:
+    if mine.does == REST and random_below(&w.observers_random, 3) == 0:
         mine.does = LOCK_TAKE
-        mine.name = random_next(&w.observers_chance) | 1
+        mine.name = random_next(&w.observers_random) | 1
         mine.wanted_ns = w.now_ns
     if mine.does == HOLDS and w.now_ns >= mine.until_ns:
         mine.does = LOCK_GIVE_BACK
@@ -207,7 +207,7 @@ cdef Key account(int32_t number, char* name) noexcept nogil:
 cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcept nogil:
     """A transaction over what this state says. Null without memory."""
     cdef int32_t both[2]            # from, to
-    cdef int64_t amount = 1 + random_below(&w.observers_chance, 100), balance
+    cdef int64_t amount = 1 + random_below(&w.observers_random, 100), balance
     cdef Vec[char] out
     cdef Blob* request = NULL
     cdef char name[2]
@@ -216,8 +216,8 @@ cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcep
     memset(&out, 0, sizeof(out))
     value.bytes = <const char*>&balance
     value.size = sizeof(balance)
-    both[0] = <int32_t>random_below(&w.observers_chance, ACCOUNTS)
-    both[1] = <int32_t>((both[0] + 1 + random_below(&w.observers_chance, ACCOUNTS - 1)) % ACCOUNTS)
+    both[0] = <int32_t>random_below(&w.observers_random, ACCOUNTS)
+    both[1] = <int32_t>((both[0] + 1 + random_below(&w.observers_random, ACCOUNTS - 1)) % ACCOUNTS)
     if out.reserve(256):
         put_number(&out, LANGUAGE_TRANSACTION)
         put_number(&out, BANK)
@@ -267,10 +267,10 @@ cdef void teller_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
 
 cdef void observers_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
     cdef int32_t i
-    if random_below(&w.observers_chance, 2) == 0:
-        holder_step(w, m, <int32_t>random_below(&w.observers_chance, HOLDERS), now_ns)
-    if random_below(&w.observers_chance, 3) == 0:
+    if random_below(&w.observers_random, 2) == 0:
+        holder_step(w, m, <int32_t>random_below(&w.observers_random, HOLDERS), now_ns)
+    if random_below(&w.observers_random, 3) == 0:
         teller_step(w, m, now_ns)
     for i in range(<int>WATCHERS):
-        if w.watchers[i].member == m.id or random_below(&w.observers_chance, 100) == 0:
+        if w.watchers[i].member == m.id or random_below(&w.observers_random, 100) == 0:
             watcher_step(w, m, &w.watchers[i])

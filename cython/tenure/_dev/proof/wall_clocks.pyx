@@ -20,11 +20,11 @@ cdef enum:
 
 cdef int64_t wall_clock(World* w, Member* m) noexcept nogil:
     if w.profile.wall_step_every_ns != 0 and w.now_ns >= m.wall_step_at_ns:
-        if m.wall_chance == 0:
-            m.wall_chance = stream_of(w, STREAM_WALL_CLOCKS, m.id) | 1
+        if m.wall_random == 0:
+            m.wall_random = stream_of(w, STREAM_WALL_CLOCKS, m.id) | 1
         else:
-            m.wall_step_ns = random_between(&m.wall_chance, -w.profile.wall_step_max_ns, w.profile.wall_step_max_ns)
-        m.wall_step_at_ns = w.now_ns + random_below(&m.wall_chance, 2 * w.profile.wall_step_every_ns)
+            m.wall_step_ns = random_between(&m.wall_random, -w.profile.wall_step_max_ns, w.profile.wall_step_max_ns)
+        m.wall_step_at_ns = w.now_ns + random_below(&m.wall_random, 2 * w.profile.wall_step_every_ns)
     return w.profile.began_ns + w.now_ns + SKEW_NS * m.at + m.wall_step_ns
 
 

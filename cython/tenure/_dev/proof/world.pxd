@@ -87,7 +87,7 @@ cdef enum ViolationKind:
     VIOLATION_STALE_READ = 13
     VIOLATION_READ_INDEX = 14
     VIOLATION_WRITE_LIVENESS = 15
-    VIOLATION_PARTIAL_UNIT = 16
+    VIOLATION_PARTIAL_WRITE = 16
     VIOLATION_WATCHER = 17
     VIOLATION_LOCK = 18
     VIOLATION_BANK = 19
@@ -432,7 +432,7 @@ cdef struct Member:
     void* decider           # in their place; see decider.pxd
 
     # see wall_clocks.pyx
-    uint64_t wall_chance
+    uint64_t wall_random
     int64_t wall_step_ns    # how far it is from where it should be
     int64_t wall_step_at_ns
     bint time_noted         # the directory remembers `time_ahead_ns`
@@ -578,7 +578,7 @@ cdef struct World:
     uint64_t guards_off
     Serve serve             # what the layer above makes of the events of clients and operators
     uint64_t seed
-    uint64_t faults_chance
+    uint64_t faults_random
     int64_t now_ns          # true time
     uint64_t order
     Vec[Event] heap
@@ -631,7 +631,7 @@ cdef struct World:
     int64_t time_seen_ns
     int64_t time_seen_true_ns
     # observers
-    uint64_t observers_chance
+    uint64_t observers_random
     Holder holders[HOLDERS]
     uint64_t highest_token          # of the lock, and when a holder received it
     int64_t highest_told_ns

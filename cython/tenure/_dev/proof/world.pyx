@@ -19,8 +19,8 @@ cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_of
     w.profile = profile[0]
     w.guards_off = guards_off
     w.seed = seed
-    w.faults_chance = stream_of(w, STREAM_FAULTS, 0)
-    w.observers_chance = stream_of(w, STREAM_OBSERVERS, 0)
+    w.faults_random = stream_of(w, STREAM_FAULTS, 0)
+    w.observers_random = stream_of(w, STREAM_OBSERVERS, 0)
     w.now_ns = 1000000000
     w.count = <int32_t>(profile.members + profile.spares)
     w.monitoring = True

@@ -23,7 +23,7 @@ from tenure._dev.raft.describe cimport (
     code_name, describe_entry, describe_members, describe_message, describe_ready, describe_state, describe_status,
     message_type_name, role_name,
 )
-from tenure._raft.admission cimport raft_note_word
+from tenure._raft.admission cimport raft_note_acknowledged
 from tenure._raft.membership_status import founding_payload
 from tenure._dev.raft.describe import MESSAGE_TYPE_NAMES, PROGRESS_STATE_NAMES, REFUSAL_NAMES
 from tenure._raft.group_time cimport (
@@ -31,7 +31,7 @@ from tenure._raft.group_time cimport (
 )
 from tenure._raft.lease_rule cimport lease_add_dependent, lease_drop_dependent
 from tenure._raft.membership_status cimport (
-    fill_ids, raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal, raft_word_of,
+    fill_ids, raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal, raft_acknowledged_by,
 )
 from tenure._raft.quorum cimport quorum_joint_vote, quorum_selection, quorum_vote
 from tenure._raft.raft cimport (
@@ -497,7 +497,7 @@ cdef class RawNode:
 
     def note_word(self, uint64_t term, uint64_t index, int64_t now_ns) -> None:
         """Report that a peer remembers this member acknowledging that entry."""
-        check(self.raft, raft_note_word(self.raft, term, index, now_ns))
+        check(self.raft, raft_note_acknowledged(self.raft, term, index, now_ns))
 
     def tell_wall(self, int64_t wall_ns, int64_t now_ns) -> None:
         """A reading of this machine's wall clock."""
@@ -662,7 +662,7 @@ cdef class RawNode:
     def word_of(self, uint64_t id):
         """(term, index) of the last entry that a peer is remembered to have acknowledged; None: nothing."""
         cdef uint64_t term = 0, index = 0
-        return (term, index) if raft_word_of(self.raft, id, &term, &index) else None
+        return (term, index) if raft_acknowledged_by(self.raft, id, &term, &index) else None
 
     @property
     def lease(self): return self.lease_object

@@ -16,8 +16,8 @@ cdef struct Identity:
     Member* member              # of the host's own group
     const Vec[Replica]* replicas
     Transport* transport
-    PeerLinks* neighbours
-    PeerInfos* acquaintances
+    PeerLinks* peer_links
+    PeerInfos* peer_infos
     Snapshotter* snapshotter
     uint64_t start_counter      # the value sent in handshakes
     uint64_t wanted_id          # the values to write to the directory next; both 0: none

@@ -25,7 +25,7 @@ from tenure._host.peers.roster cimport RosterEntry, roster_claim
 from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
 from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_STALE, REFUSAL_TARGET
 from tenure._net.transport cimport transport_set_identity
-from tenure._raft.admission cimport raft_note_word
+from tenure._raft.admission cimport raft_note_acknowledged
 from tenure._raft.membership cimport raft_rename
 from tenure._raft.membership_status cimport raft_is_blank
 from tenure._raft.raft cimport raft_fail, raft_has_ready
@@ -38,7 +38,7 @@ cdef enum:
 
 cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogil:
     """Whether `host`, which does not know this host's id, may be dialling it under another id."""
-    cdef const PeerInfo* one = peer_info_of(i.acquaintances, host)
+    cdef const PeerInfo* one = peer_info_of(i.peer_infos, host)
     return (
         to != 0 and to != i.member.id and raft_is_blank(i.member.raft) and i.wanted_id == 0
         and one != NULL and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0
@@ -53,7 +53,7 @@ cdef void identity_refused(
         return
     if refused.code != REFUSAL_STALE and refused.code != REFUSAL_DUPLICATE:
         return
-    raft_note_word(i.member.raft, refused.word_term, refused.word_index, now_ns)
+    raft_note_acknowledged(i.member.raft, refused.word_term, refused.word_index, now_ns)
     if not refused.alive and refused.start_counter >= i.start_counter:
         i.wanted_starts = max(i.wanted_starts, refused.start_counter + 1)
 
@@ -63,7 +63,7 @@ cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexc
     if size != sizeof(given):
         return
     memcpy(&given, bytes, sizeof(given))
-    if given.group == i.member.group and given.instance == i.acquaintances.instance and given.member_id != 0 and (
+    if given.group == i.member.group and given.instance == i.peer_infos.instance and given.member_id != 0 and (
             raft_is_blank(i.member.raft)):
         i.wanted_id = given.member_id
 
@@ -80,7 +80,7 @@ cdef void rename(Identity* i, uint64_t id, int64_t now_ns) noexcept nogil:
             raft_fail(m.raft, ERR_INVARIANT)
         m.id = id
         gauge_set(&m.gauges.member_id, id)
-    links_rename(i.neighbours, i.transport, id)
+    links_rename(i.peer_links, i.transport, id)
 
 
 cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now_ns) noexcept nogil:
@@ -88,9 +88,9 @@ cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now
     if id != i.member.id:
         rename(i, id, now_ns)
     i.start_counter = start_counter
-    own = i.neighbours.roster.own           # same address, claimed again under the new id
-    roster_claim(&i.neighbours.roster, id, start_counter, own.address, strlen(own.address))
-    peer_info_forget(i.acquaintances)   # the peer info refers to the old id
+    own = i.peer_links.roster.own           # same address, claimed again under the new id
+    roster_claim(&i.peer_links.roster, id, start_counter, own.address, strlen(own.address))
+    peer_info_forget(i.peer_infos)   # the peer info refers to the old id
     transport_set_identity(i.transport, i.member.id, start_counter)
 
 

@@ -12,7 +12,7 @@ cdef enum:
 
 cdef enum Counted:
     # The role that a greeting's sender attributes to its receiver.
-    AS_NOBODY = 0
+    AS_UNKNOWN = 0
     AS_VOTER = 1
     AS_LEARNER = 2
     AS_REMOVED = 3
@@ -58,7 +58,7 @@ cdef struct PeerInfos:
     Vec[PeerInfo] all       # sorted by id
     uint64_t instance           # of this process, drawn at random
     int64_t began_ns            # CLOCK_MONOTONIC
-    int64_t look_ns             # when the report is compared with the last one
+    int64_t check_ns             # when the report is compared with the last one
     Vec[char] report            # the last one
     uint64_t told_nonce         # what the last greetings said of this host
     bint told_blank

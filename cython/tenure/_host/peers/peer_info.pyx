@@ -6,7 +6,7 @@ handshake names the sender's group and the role that it attributes to the receiv
 
     situation = f(blank, what those whose group began count this member as, what the core waits for)
 
-The result is one report of a few hundred bytes, rebuilt every LOOK_NS. Python fetches it when it changes.
+The result is one report of a few hundred bytes, rebuilt every CHECK_NS. Python fetches it when it changes.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -21,7 +21,7 @@ from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
 
 cdef enum:
     MOST = 256                  # more are not remembered: strangers may claim any id
-    LOOK_NS = 200000000
+    CHECK_NS = 200000000
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
@@ -113,7 +113,7 @@ cdef Counted count_as(const Member* m, uint64_t id) noexcept nogil:
         return AS_VOTER
     if names(c.learners, c.learners_count, id):
         return AS_LEARNER
-    return AS_REMOVED if entry != NULL and entry.address[0] == 0 else AS_NOBODY
+    return AS_REMOVED if entry != NULL and entry.address[0] == 0 else AS_UNKNOWN
 
 
 cdef bint peer_info_greeted(
@@ -129,7 +129,7 @@ cdef bint peer_info_greeted(
     one.greeted = True
     one.greeted_ns = clock_monotonic_ns()
     # A blank host that this one's settings name is heard, but no member either before the group has let it in.
-    if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_NOBODY):
+    if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_UNKNOWN):
         memset(&refused, 0, sizeof(refused))
         refused.code = REFUSAL_MEMBER
         peer_info_refused(a, id, &refused, True)
@@ -227,7 +227,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
         votes = votes or one.greeting.counted == AS_VOTER
         learns = learns or one.greeting.counted == AS_LEARNER
         removed = removed or one.greeting.counted == AS_REMOVED
-        outside = outside or one.greeting.counted == AS_NOBODY
+        outside = outside or one.greeting.counted == AS_UNKNOWN
     if removed:
         return REMOVED          # for good: a member that says otherwise has not heard of it
     if not blank:
@@ -300,9 +300,9 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil:
     cdef Vec[char] report
     cdef bint changed
-    if monotonic_ns < a.look_ns:
+    if monotonic_ns < a.check_ns:
         return False
-    a.look_ns = monotonic_ns + LOOK_NS
+    a.check_ns = monotonic_ns + CHECK_NS
     forget_old(a, m, monotonic_ns)
     memset(&report, 0, sizeof(report))
     if not make_report(a, m, &report):

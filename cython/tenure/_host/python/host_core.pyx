@@ -242,16 +242,16 @@ cdef class HostCore(GroupCore):
     cdef int open_roster(self, list roster, dict addresses) except -1:
         cdef RosterCode code
         cdef bytes address
-        self.host.neighbours.self_id = self.host.directory.member_id
-        self.host.neighbours.reconfigured = True
+        self.host.peer_links.self_id = self.host.directory.member_id
+        self.host.peer_links.reconfigured = True
         for id, place in addresses.items():
             address = written(place)
-            if id != self.host.neighbours.self_id and not links_give(&self.host.neighbours, id, address, len(address)):
+            if id != self.host.peer_links.self_id and not links_give(&self.host.peer_links, id, address, len(address)):
                 raise ValueError(f"{address!r} is no address of member {id}")
         if roster is None:
-            roster = [(id, 0, 0, written(place)) for id, place in addresses.items() if id != self.host.neighbours.self_id]
+            roster = [(id, 0, 0, written(place)) for id, place in addresses.items() if id != self.host.peer_links.self_id]
         for id, index, start, address in roster:
-            code = roster_set(&self.host.neighbours.roster, id, index, start, address, len(address))
+            code = roster_set(&self.host.peer_links.roster, id, index, start, address, len(address))
             if code == ROSTER_MALFORMED:
                 raise ValueError(f"{address!r} is no address of member {id}")
             if code == ROSTER_FULL:
@@ -287,7 +287,7 @@ cdef class HostCore(GroupCore):
         m.events = &self.host.shared.events
         m.events_wakeup = &self.host.shared.events_wakeup
         m.max_unapplied_bytes = 64 << 20
-        m.roster = &self.host.neighbours.roster
+        m.roster = &self.host.peer_links.roster
         m.connected_index = UINT64_MAX
         m.next_read_id = (self.host.directory.start_counter << 40) + 1
         replica.member = m
@@ -362,25 +362,25 @@ cdef class HostCore(GroupCore):
         config.listen_address = address
         config.listen_port = port
         config.start_counter = self.host.directory.start_counter
-        config.nonce = self.host.acquaintances.instance = random_word()
+        config.nonce = self.host.peer_infos.instance = random_word()
         if tls is not None:
             config.tls = tls.c
         error = host_listen(self.host, config)
         if error != 0:
             raise CoreError("network", error, error, f"{address.decode()}:{port}")
         self.port = transport_port(self.host.transport)
-        self.host.acquaintances.began_ns = clock_monotonic_ns()
+        self.host.peer_infos.began_ns = clock_monotonic_ns()
         identity.member = self.member
         identity.replicas = &self.host.replicas
         identity.transport = self.host.transport
-        identity.neighbours = &self.host.neighbours
-        identity.acquaintances = &self.host.acquaintances
+        identity.peer_links = &self.host.peer_links
+        identity.peer_infos = &self.host.peer_infos
         identity.start_counter = self.host.directory.start_counter
         told = written((reached[0], reached[1] or self.port))
         if tells_address and roster_claim(
-                &self.host.neighbours.roster, self.member.id, config.start_counter, told, len(told)) == ROSTER_MALFORMED:
+                &self.host.peer_links.roster, self.member.id, config.start_counter, told, len(told)) == ROSTER_MALFORMED:
             raise ValueError(f"{told!r} is no address of this member")
-        links_follow(&self.host.neighbours, &self.host.replicas, self.host.transport, clock_monotonic_ns())
+        links_follow(&self.host.peer_links, &self.host.replicas, self.host.transport, clock_monotonic_ns())
         for i in range(self.host.replicas.size):
             replica = &self.host.replicas.data[i]
             replica.member.transport = self.host.transport

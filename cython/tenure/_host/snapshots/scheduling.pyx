@@ -49,7 +49,7 @@ cdef enum:
     KEPT_BYTES = 64 << 20       # of entries kept in memory behind the latest snapshot
     DROPPED_AT_ONCE = 4096      # entries, or a 32nd of them: each time all that stay are moved
     RETRY_NS = 2000000000       # after a snapshot that failed
-    LOOK_NS = 1000000000        # while entries are kept for an active member
+    CHECK_NS = 1000000000        # while entries are kept for an active member
 
 
 # --------------------------------------------------------------------------------------------------------- compaction
@@ -113,8 +113,8 @@ cdef void snapshots_forget(Member* m) noexcept nogil:
 
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
     """The member that a snapshot is kept for may be gone, and the next snapshot, which would notice it, may be far off."""
-    if m.snapshots.held_back and monotonic_ns >= m.snapshots.look_ns:
-        m.snapshots.look_ns = monotonic_ns + LOOK_NS
+    if m.snapshots.held_back and monotonic_ns >= m.snapshots.check_ns:
+        m.snapshots.check_ns = monotonic_ns + CHECK_NS
         snapshots_forget(m)
 
 

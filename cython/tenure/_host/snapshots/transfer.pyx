@@ -252,7 +252,7 @@ cdef void choose_download(Member* m) noexcept nogil:
     t.download.term = t.held.snapshot.term
 
 
-cdef void look_for_rest(Member* m) noexcept nogil:
+cdef void find_partial_download(Member* m) noexcept nogil:
     """Ask the snapshot thread for what a former process received."""
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
@@ -304,7 +304,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
     t.receiving = True
     t.patience_ns = ASK_AGAIN_NS
     if not t.storing and t.left_index != 0:
-        look_for_rest(m)
+        find_partial_download(m)
         t.left_index = 0
     if not t.storing:
         choose_download(m)

@@ -74,7 +74,7 @@ cdef void setbit(Call* c) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- spans
 
-cdef bint take_atomic_write(Call* c, Key word, int64_t* unit) noexcept nogil:
+cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
     """In bits: what the bounds of a span count."""
     unit[0] = 1 if is_word(word, b"bit") else 8
     if unit[0] == 1 or is_word(word, b"byte"):
@@ -136,7 +136,7 @@ cdef void bitcount(Call* c) noexcept nogil:
         if start < 0 and end < 0 and start > end:
             say_integer(c, 0)
             return
-        if c.count == 5 and not take_atomic_write(c, c.arguments[4], &unit):
+        if c.count == 5 and not take_unit(c, c.arguments[4], &unit):
             return
     value = string_of(c, item)
     say_integer(c, <int64_t>count_ones(value, span_of(start, end, unit, value.size)))
@@ -178,7 +178,7 @@ cdef void bitpos(Call* c) noexcept nogil:
         return
     if c.count > 3 and not take_integer(c, c.arguments[3], &start):
         return
-    if c.count == 6 and not take_atomic_write(c, c.arguments[5], &unit):
+    if c.count == 6 and not take_unit(c, c.arguments[5], &unit):
         return
     if c.count > 4 and not take_integer(c, c.arguments[4], &end):
         return

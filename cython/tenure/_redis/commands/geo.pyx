@@ -35,7 +35,7 @@ cdef bint take_place(Call* c, uint32_t i, Place* place) noexcept nogil:
     return False
 
 
-cdef bint take_atomic_write(Call* c, Key word, double* metres) noexcept nogil:
+cdef bint take_unit(Call* c, Key word, double* metres) noexcept nogil:
     if is_word(word, b"m"):
         metres[0] = 1
     elif is_word(word, b"km"):
@@ -162,7 +162,7 @@ cdef void geodist(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item
     cdef Place a, b
-    if c.count == 5 and not take_atomic_write(c, c.arguments[4], &metres):
+    if c.count == 5 and not take_unit(c, c.arguments[4], &metres):
         return
     if c.count > 5:
         say_syntax(c)
@@ -217,7 +217,7 @@ cdef bint take_radius(Call* c, uint32_t i, Search* s) noexcept nogil:
     if s.radius < 0:
         say_error(c, b"ERR radius cannot be negative")
         return False
-    if not take_atomic_write(c, c.arguments[i + 1], &s.metres):
+    if not take_unit(c, c.arguments[i + 1], &s.metres):
         return False
     s.radius *= s.metres
     s.shaped = True
@@ -233,7 +233,7 @@ cdef bint take_box(Call* c, uint32_t i, Search* s) noexcept nogil:
     if s.width < 0 or s.height < 0:
         say_error(c, b"ERR height or width cannot be negative")
         return False
-    if not take_atomic_write(c, c.arguments[i + 2], &s.metres):
+    if not take_unit(c, c.arguments[i + 2], &s.metres):
         return False
     s.width *= s.metres
     s.height *= s.metres

@@ -125,7 +125,7 @@ cdef void send_away(ClientSide* s, Client* c) noexcept nogil:
     end_client(s, c)
 
 
-cdef void look_again(ClientSide* s, Client* c, Key users) noexcept nogil:
+cdef void recheck_user(ClientSide* s, Client* c, Key users) noexcept nogil:
     """The users have changed since the client was recognised."""
     cdef Key line = line_of(users, DEFAULT if c.user == NULL else c.user.name)
     cdef User u
@@ -156,9 +156,9 @@ cdef bint notice_users(ClientSide* s) noexcept nogil:
     cdef bint changed
     cdef Client* c
     cdef size_t i
-    if applied == s.users_looked_at:
+    if applied == s.users_checked_at:
         return False
-    s.users_looked_at = applied
+    s.users_checked_at = applied
     root = versions_pin(s.front.store.versions, &slot)
     users = users_in(s.front.store.versions.base, root, &version)
     changed = version != s.users_version
@@ -167,6 +167,6 @@ cdef bint notice_users(ClientSide* s) noexcept nogil:
         for i in range(s.clients.size):
             c = s.clients.data[i]
             if c != NULL and c.fd >= 0 and c.authenticated:
-                look_again(s, c, users)
+                recheck_user(s, c, users)
     versions_unpin(s.front.store.versions, slot)
     return changed

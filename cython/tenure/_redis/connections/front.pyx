@@ -74,7 +74,7 @@ cdef bint takes_reserve(int fd) noexcept nogil:
     return <uint64_t>fd + min(<uint64_t>RESERVED_DESCRIPTORS, limit // 4) >= limit
 
 
-cdef void look_away(Front* f) noexcept nogil:
+cdef void pause_accepting(Front* f) noexcept nogil:
     """The listener stays readable, so until the next tick."""
     f.accepting = not watch(f.epoll_fd, EPOLL_CTL_MOD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), 0)
 
@@ -90,7 +90,7 @@ cdef void accept_some(Front* f) noexcept nogil:
         if f.sides_count > 1:
             side = threads_least_loaded(f)
             if side == NULL:
-                look_away(f)
+                pause_accepting(f)
                 return
         bytes = sizeof(address)
         fd = accept4(f.listen_fd, <sockaddr*>&address, &bytes, SOCK_NONBLOCK | SOCK_CLOEXEC)
@@ -98,7 +98,7 @@ cdef void accept_some(Front* f) noexcept nogil:
             if errno == EINTR or errno == ECONNABORTED:
                 continue
             if errno != EAGAIN:
-                look_away(f)                              # out of descriptors or memory
+                pause_accepting(f)                              # out of descriptors or memory
             return
         if connected(f) >= f.config.max_clients or takes_reserve(fd):
             f.gauges.refused.fetch_add(1, memory_order_relaxed)  # relaxed: statistics

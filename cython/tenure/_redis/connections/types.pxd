@@ -367,7 +367,7 @@ cdef struct ClientSide:
     Listeners* listeners            # of its clients
     uint64_t tracked                # keys that are registered for its clients (tracking.pyx)
     uint64_t users_version          # of the group's users, as this side knows them (authentication.pyx)
-    int64_t users_looked_at         # the applied index at which it last checked for a newer version
+    int64_t users_checked_at         # the applied index at which it last checked for a newer version
     Blob* places                    # a table of `addresses.pyx`, the newest that came here; one reference
     Place leader                    # the last one whose place was known; port 0: none yet
     uint64_t keys_found

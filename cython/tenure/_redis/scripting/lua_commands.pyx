@@ -30,7 +30,7 @@ from tenure._redis.scripting.lua_replies cimport push_error, push_reply
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._redis.users.users cimport ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, user_may
 from tenure._store.codec cimport put_bytes, put_number
-from tenure._store.effects cimport WHOLE_UNIT
+from tenure._store.effects cimport WHOLE_WRITE
 from tenure._store.node cimport OWN_DATABASE, Key
 
 cdef enum:
@@ -280,7 +280,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
         announce_command(c)
     if c.undecided:
         return leave(L, i, OUTCOME_UNDECIDED)
-    if c.full and (c.store.head.too_large <= WHOLE_UNIT or command.flags & FLAG_MANY):
+    if c.full and (c.store.head.too_large <= WHOLE_WRITE or command.flags & FLAG_MANY):
         return leave(L, i, OUTCOME_FULL)        # some of it may be changed already
     if c.full:
         i.reply.clear()

@@ -44,7 +44,7 @@ cdef int64_t busy_after_ms() noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- inside Lua
 
-cdef void look_at_clock(State* L, Place* place) noexcept nogil:
+cdef void check_clock(State* L, Place* place) noexcept nogil:
     """The hook."""
     cdef Interpreter* i = interpreter_of(L)
     cdef int64_t now_ns
@@ -147,7 +147,7 @@ cdef Interpreter* interpreter_for(Call* c) noexcept nogil:
     if lua_missing() != NULL:
         say_error(c, lua_missing())
         return NULL
-    i = take_interpreter(look_at_clock)
+    i = take_interpreter(check_clock)
     if i == NULL:
         say_error(c, b"ERR no memory for a script")
         return NULL

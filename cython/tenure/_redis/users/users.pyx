@@ -218,7 +218,7 @@ cdef bint fits_any(const Vec[Key]* patterns, Key text, bint exactly) noexcept no
     return False
 
 
-cdef bint looks_anywhere(const Key* arguments, uint32_t count) noexcept nogil:
+cdef bint reads_any_key(const Key* arguments, uint32_t count) noexcept nogil:
     """SORT with a pattern of keys."""
     cdef uint32_t i
     for i in range(2, count - 1):
@@ -275,4 +275,4 @@ cdef Refusal user_may(
     at[0] = places.besides
     if places.besides and not fits_any(&u.keys, arguments[places.besides], False):
         return REFUSED_KEY
-    return REFUSED_PATTERN if strncmp(command.name, b"sort", 4) == 0 and looks_anywhere(arguments, count) else ALLOWED
+    return REFUSED_PATTERN if strncmp(command.name, b"sort", 4) == 0 and reads_any_key(arguments, count) else ALLOWED

@@ -227,10 +227,10 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
         known = {}  # overwritten entries of a deposed leader, or much older ones
     while index > 1 and (known[index][1] != NORMAL if index in known else index in changes):
         index -= 1
-    return index, index in known or nobody_promoted(snapshot, roster)
+    return index, index in known or voters_are_founders(snapshot, roster)
 
 
-def nobody_promoted(snapshot: Snapshot, roster: Roster) -> bool:
+def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
     """Whether every voter in the snapshot is a founder, so that no member was promoted."""
     founders = set(roster.base_voters)
     removed = any(one.address is None for one in roster.entries)
