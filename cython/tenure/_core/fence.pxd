@@ -1,6 +1,7 @@
 """The fence of a lease read: checks the lease and returns the applied index. Any thread; defined in `fence.hpp`."""
 
 from libc.stdint cimport int64_t
+from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._core.applied_index cimport AppliedWord
 from tenure._core.lease cimport LeaseWord
@@ -29,3 +30,14 @@ cdef class Fence:
 cdef class FencedRead:
     cdef Fence fence
     cdef object fall_back                                 # set once
+
+
+cdef class ClosableFence:
+    cdef Fence fence
+    cdef atomic[bint] closed
+
+
+cdef inline bint covers(ClosableFence closable) noexcept:
+    """Whether the lease covers this instant, as `fence` says; what is read afterwards is as new as the applied index."""
+    # relaxed: a read that begins after `close` has returned is already ordered after it
+    return not closable.closed.load(memory_order_relaxed) and fence(closable.fence.lease, closable.fence.applied) >= 0

@@ -63,3 +63,16 @@ def _set_clock_source(int clock_id) -> None:
     """Test seam: the clock that fences made in Python read; an unknown id makes every reading fail."""
     # relaxed: the seam orders nothing
     clock_source.store(clock_id, memory_order_relaxed)
+
+
+@cython.final
+cdef class ClosableFence:
+    """A fence that one user can close for itself, while the member and its other users go on."""
+
+    def __cinit__(self, Fence fence not None):
+        self.fence = fence
+        self.closed.store(False, memory_order_relaxed)        # relaxed: not shared yet
+
+    def close(self):
+        """Close the fence permanently. May be called repeatedly."""
+        self.closed.store(True, memory_order_relaxed)         # relaxed: see `covers`

@@ -22,7 +22,7 @@ from libc.stdint cimport int64_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.clock cimport clock_now_ns
-from tenure._core.closable_fence cimport ClosableFence, covers
+from tenure._core.fence cimport ClosableFence, covers
 from tenure._store.attached cimport Reader, reader_fence
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive

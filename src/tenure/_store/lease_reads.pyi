@@ -3,7 +3,7 @@ from typing import Literal, TypeVar, final, overload
 
 from typing_extensions import disjoint_base
 
-from tenure._core.closable_fence import ClosableFence
+from tenure._core.fence import ClosableFence
 from tenure._store.attached import Reader
 from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer

@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.clock import granularity_ns, now_ns
-from tenure._core.closable_fence import ClosableFence
-from tenure._core.fence import Fence
+from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure.coordinator.dispatcher import awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State

@@ -10,7 +10,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure._core.closable_fence import ClosableFence
+    from tenure._core.fence import ClosableFence
     from tenure.engine.aio import AsyncEngine
     from tenure.engine.protocol import Engine, ProposalResult
 

@@ -10,8 +10,7 @@ import pytest
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
-from tenure._core.closable_fence import ClosableFence
-from tenure._core.fence import Fence
+from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._redis.codec import encode
 from tenure._store.lease_reads import LeaseReads

@@ -8,10 +8,9 @@ import tenure._redis.commands.functions
 import tenure._redis.commands.geo
 import tenure._redis.commands.hashes
 import tenure._redis.commands.hyperloglogs
+import tenure._redis.commands.introspection
 import tenure._redis.commands.keys
 import tenure._redis.commands.lists
-import tenure._redis.commands.measures
-import tenure._redis.commands.objects
 import tenure._redis.commands.own_clients
 import tenure._redis.commands.pubsub
 import tenure._redis.commands.scans
