@@ -95,7 +95,7 @@ cdef struct Versions:
     uint64_t committed          # version of the published root
     uint64_t committed_buried   # its `buried_end`
     BlockQueue[Replaced] replaced
-    uint64_t passed             # no pin was below this version at the last check, so none ever will be
+    uint64_t passed             # no pin was below this version at the last check
     uint64_t counted            # at the last commit: changes until then (`changes_made`)
     bint failed                 # memory ran out where it may not: the member must stop
     # Null unless other processes read the space. Called after each commit and before anything is freed: it returns the oldest
