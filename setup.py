@@ -263,8 +263,9 @@ def translate(name: str, source: Path, inputs: list[Path]) -> Path:
         compiler_directives=dict(DIRECTIVES),
         output_file=str(target),
     )
-    # Cython allocates millions of objects for a module. By default, the collector scans them again and again.
-    gc.set_threshold(300_000, 1, 1)
+    # The collector would scan Cython's syntax trees again and again. Once between two modules is enough.
+    gc.disable()
+    gc.collect(0)
     if Main.compile_single(str(source), options, name).num_errors:
         raise CompileError(f"Cython cannot translate {source}")
     TRANSLATED.mkdir(parents=True, exist_ok=True)

@@ -2,7 +2,7 @@
 
 from libc.errno cimport EBADF, ENOENT, ENOMEM, ENOSPC
 from libc.stdint cimport int32_t, uint64_t
-from libc.string cimport memcmp, memcpy, memset, strcmp, strlen
+from libc.string cimport memcpy, memset, strcmp, strlen
 
 from tenure._core.vec cimport Vec
 from tenure._storage.file_seam cimport OPEN_CREATE, FileHooks, FileName, OpenHow, file_hooks_install
