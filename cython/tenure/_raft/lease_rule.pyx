@@ -10,8 +10,8 @@ The lease ends at the greatest instant that a majority of the configuration reac
 counting itself as now + D where it is a voter. The word is extended to it only while this member leads, has applied an entry
 of its own term, and has not withdrawn in this term. Withdrawing comes before the role change, vote or reply it announces.
 
-A host may make other lease words depend on this leadership. Each withdrawal clears them in the same step. Their owners
-extend them from their own proofs, so a configuration switch leaves them alone.
+A host may make other lease words depend on this leadership. Each withdrawal clears them in the same step. So does a
+configuration switch, since one of them may be the copy of the lease that attached processes read.
 
 The only state outside `Raft` are the lease words, which reader threads load at any time.
 """

@@ -1,6 +1,7 @@
 from typing import Self, final
 
 from tenure._host.front_end import FrontEnd
+from tenure._store.attached import LAYOUT as LAYOUT
 from tenure._store.machine import KeyValueMachine
 
 @final

@@ -28,6 +28,7 @@ def connected_sockets():
 
 def test_one_lost_probe_ends_no_connection(clusters):
     """With TCP_USER_TIMEOUT the kernel does not count probes: a connection has that limit or probes, never both."""
+    of_other_tests = {os.fstat(one.fileno()).st_ino for one in connected_sockets()}
     cluster = clusters(3)
     cluster.leader()
 
@@ -38,6 +39,7 @@ def test_one_lost_probe_ends_no_connection(clusters):
                 bool(one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)),
             )
             for one in connected_sockets()
+            if os.fstat(one.fileno()).st_ino not in of_other_tests
         ]
 
     deadline = time.monotonic() + 20

@@ -16,7 +16,7 @@ from tests.ports import free_port
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
-from tenure.engine.native import MOST_IO_THREADS
+from tenure.engine.redis_clients import MOST_IO_THREADS
 from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until

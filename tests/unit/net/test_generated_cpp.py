@@ -46,7 +46,7 @@ from generated_cpp import function_body, generated_file, python_calls
             ],
         ),
         ("connections", ["leave", "connection_close", "dial", "take_answers", "accept_some"]),
-        ("admission", ["on_hello", "on_welcome", "on_introduction", "secure", "insecure_close"]),
+        ("peer_authentication", ["on_hello", "on_welcome", "on_introduction", "secure", "insecure_close"]),
     ],
 )
 def test_functions_below_the_edge_make_no_call_into_python(module: str, names: list[str]) -> None:
