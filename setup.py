@@ -27,6 +27,7 @@ from __future__ import annotations
 import functools
 import gc
 import hashlib
+import multiprocessing
 import os
 import re
 import shutil
@@ -35,7 +36,6 @@ import sys
 import sysconfig
 import threading
 import time
-from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from setuptools import Distribution, Extension, setup
@@ -240,8 +240,13 @@ def inputs_of(source: Path) -> list[Path]:
     return sorted(found)
 
 
-def translate(name: str, source: Path, inputs: list[Path]) -> Path:
-    """Translate a module to C++, unless the cache has it for the same inputs. Returns the C++ file."""
+def cpp_of(source: Path) -> Path:
+    """Where the translation of a `.pyx` file goes."""
+    return GENERATED / "cpp" / source.with_suffix(".cpp")
+
+
+def translate(name: str, source: Path, inputs: list[Path]) -> None:
+    """Translate a module to C++, unless the cache has it for the same inputs."""
     import Cython
 
     digest = hashlib.sha256(repr((name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
@@ -249,11 +254,11 @@ def translate(name: str, source: Path, inputs: list[Path]) -> Path:
         if path.suffix != ".hpp":
             digest.update(hashlib.sha256(path.read_bytes()).digest())
     cached = TRANSLATED / f"{digest.hexdigest()}.cpp"
-    target = GENERATED / "cpp" / source.with_suffix(".cpp")
+    target = cpp_of(source)
     target.parent.mkdir(parents=True, exist_ok=True)
     if cached.exists():
         replace_file(target, cached.read_text("utf-8"))
-        return target
+        return
 
     from Cython.Compiler import Main
 
@@ -263,14 +268,12 @@ def translate(name: str, source: Path, inputs: list[Path]) -> Path:
         compiler_directives=dict(DIRECTIVES),
         output_file=str(target),
     )
-    # The collector would scan Cython's syntax trees again and again. Once between two modules is enough.
-    gc.disable()
-    gc.collect(0)
+    # Cython allocates millions of objects for a module. By default, the collector scans them again and again.
+    gc.set_threshold(300_000, 1, 1)
     if Main.compile_single(str(source), options, name).num_errors:
         raise CompileError(f"Cython cannot translate {source}")
     TRANSLATED.mkdir(parents=True, exist_ok=True)
     replace_file(cached, target.read_text("utf-8"))
-    return target
 
 
 class Tenure(Distribution):
@@ -301,13 +304,23 @@ class BuildExt(build_ext):
 
     def translate_all(self) -> None:
         """Give each module its C++ source, and the files whose change makes it out of date."""
-        names = [module.name for module in self.extensions]
-        sources = [Path(module.sources[0]) for module in self.extensions]
-        inputs = list(map(inputs_of, sources))
-        with ProcessPoolExecutor(jobs()) as pool:
-            translated = pool.map(translate, names, sources, inputs)
-            for module, target, paths in zip(self.extensions, translated, inputs, strict=True):
-                module.sources, module.depends = [str(target)], list(map(str, paths))
+        work = [(module.name, source := Path(module.sources[0]), inputs_of(source)) for module in self.extensions]
+
+        def translate_share(first: int) -> None:
+            for arguments in work[first :: jobs()]:
+                translate(*arguments)
+
+        # Forked processes instead of a pool: pip runs this file with `exec`, so its functions cannot be pickled.
+        fork = multiprocessing.get_context("fork")
+        workers = [fork.Process(target=translate_share, args=(first,)) for first in range(jobs())]
+        for worker in workers:
+            worker.start()
+        for worker in workers:
+            worker.join()
+        if any(worker.exitcode for worker in workers):
+            raise CompileError("Cython has failed; its messages are above")
+        for module, (_, source, inputs) in zip(self.extensions, work, strict=True):
+            module.sources, module.depends = [str(cpp_of(source))], list(map(str, inputs))
 
     def build_extension(self, ext: Extension) -> None:
         """Compile one module. Now and then a line says how far that is: all of them take minutes."""
@@ -392,7 +405,7 @@ class BDistWheel(bdist_wheel):
 if ABI3 and (sys.version_info < ABI3_VERSION or sysconfig.get_config_var("Py_GIL_DISABLED")):
     raise SystemExit("TENURE_ABI3=1 needs CPython 3.12 or later with the GIL; build without it for this interpreter")
 
-if __name__ == "__main__":  # the workers that translate may import this file, too
+if __name__ == "__main__":
     os.chdir(ROOT)
     generate_proof_sources()
     setup(

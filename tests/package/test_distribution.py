@@ -212,7 +212,7 @@ def test_the_wheel_for_the_stable_abi_serves_in_an_empty_environment(
 
 
 ELSEWHERE = """
-import concurrent.futures.process, runpy, sys  # before the platform is changed, or they look for its modules
+import multiprocessing, runpy, sys  # before the platform is changed, or they look for its modules
 import setuptools, setuptools.command.bdist_wheel
 sys.platform = sys.argv.pop(1)
 runpy.run_path("setup.py", run_name="__main__")
