@@ -36,7 +36,9 @@ import sys
 import sysconfig
 import threading
 import time
+from collections import Counter
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
@@ -44,6 +46,11 @@ from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
 from setuptools.errors import CompileError
 from setuptools.modified import newer_group
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from Cython.Compiler.Main import CompilationOptions, Context
 
 ROOT = Path(__file__).resolve().parent
 SOURCES = Path("cython")
@@ -240,40 +247,98 @@ def inputs_of(source: Path) -> list[Path]:
     return sorted(found)
 
 
-def cpp_of(source: Path) -> Path:
-    """Where the translation of a `.pyx` file goes."""
-    return GENERATED / "cpp" / source.with_suffix(".cpp")
+class Translation:
+    """The translation of one module to C++, and its place in the cache."""
+
+    def __init__(self, module: Extension) -> None:
+        import Cython
+
+        self.name, self.source = module.name, Path(module.sources[0])
+        self.inputs = inputs_of(self.source)
+        self.target = GENERATED / "cpp" / self.source.with_suffix(".cpp")
+        declarations = (path.with_suffix("").parts for path in self.inputs if path.suffix == ".pxd")
+        self.cimports = {".".join(parts[parts.index("tenure") :]) for parts in declarations}
+        digest = hashlib.sha256(repr((self.name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
+        for path in self.inputs:
+            if path.suffix != ".hpp":
+                digest.update(hashlib.sha256(path.read_bytes()).digest())
+        self.cached = TRANSLATED / f"{digest.hexdigest()}.cpp"
+
+    def take_from_cache(self) -> bool:
+        """Use an earlier translation of the same inputs. Returns whether there was one."""
+        self.target.parent.mkdir(parents=True, exist_ok=True)
+        if not self.cached.exists():
+            return False
+        replace_file(self.target, self.cached.read_text("utf-8"))
+        return True
+
+    def run(self, context: Context | None = None) -> None:
+        """Translate, with the declarations that `context` has already read."""
+        from Cython.Compiler import Main
+
+        if Main.compile_single(str(self.source), cython_options(self.target), self.name, context=context).num_errors:
+            sys.exit(1)
+        TRANSLATED.mkdir(parents=True, exist_ok=True)
+        replace_file(self.cached, self.target.read_text("utf-8"))
 
 
-def translate(name: str, source: Path, inputs: list[Path]) -> None:
-    """Translate a module to C++, unless the cache has it for the same inputs."""
-    import Cython
-
-    digest = hashlib.sha256(repr((name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
-    for path in inputs:
-        if path.suffix != ".hpp":
-            digest.update(hashlib.sha256(path.read_bytes()).digest())
-    cached = TRANSLATED / f"{digest.hexdigest()}.cpp"
-    target = cpp_of(source)
-    target.parent.mkdir(parents=True, exist_ok=True)
-    if cached.exists():
-        replace_file(target, cached.read_text("utf-8"))
-        return
-
+def cython_options(target: Path | None = None) -> CompilationOptions:
+    """What Cython is told, for a module whose C++ goes to `target`."""
     from Cython.Compiler import Main
 
-    options = Main.CompilationOptions(
+    return Main.CompilationOptions(
         cplus=True,
         include_path=[str(SOURCES), str(PROOF_SOURCES)],
         compiler_directives=dict(DIRECTIVES),
-        output_file=str(target),
+        output_file=target and str(target),
     )
-    # Cython allocates millions of objects for a module. By default, the collector scans them again and again.
-    gc.set_threshold(300_000, 1, 1)
-    if Main.compile_single(str(source), options, name).num_errors:
-        raise CompileError(f"Cython cannot translate {source}")
-    TRANSLATED.mkdir(parents=True, exist_ok=True)
-    replace_file(cached, target.read_text("utf-8"))
+
+
+def run_forked(*calls: Callable[[], None]) -> bool:
+    """Run each call in a child process, all at once. Returns whether all succeeded."""
+    # Not a pool: pip runs this file with `exec`, so its functions cannot be pickled.
+    children = [multiprocessing.get_context("fork").Process(target=call) for call in calls]
+    for child in children:
+        child.start()
+    for child in children:
+        child.join()
+    return not any(child.exitcode for child in children)
+
+
+def translate(work: list[Translation]) -> None:
+    """Translate modules in this process and its children. Ends the process if Cython reports an error."""
+    from Cython.Compiler import Main
+
+    gc.disable()  # Cython allocates millions of objects, and each process ends before they matter
+    work[0].run()  # the first module makes Cython load what all others need
+    translate_sharing(work[1:], Main.Context.from_options(cython_options()), set())
+
+
+def translate_sharing(work: list[Translation], context: Context, known: set[str]) -> None:
+    """Translate modules that all cimport the declarations `known`, which `context` has read.
+
+    Most of Cython's time goes into the `.pxd` files, and a translation spoils its context for other modules. So this
+    reads a file once and forks for the modules that need it. No module sees a file that it would not read itself.
+    """
+    from Cython.Compiler import Errors
+
+    if len(work) == 1:
+        work[0].run(context)
+        return
+    users = Counter(name for module in work for name in sorted(module.cimports - known))
+    common = [name for name, count in users.items() if count == len(work)]
+    Errors.open_listing_file(None)  # errors go to stderr
+    for name in common:
+        context.find_module(name)
+    if Errors.get_errors_count():
+        sys.exit(1)
+    known = known.union(common)
+    while work:
+        most_used = Counter(name for module in work for name in sorted(module.cimports - known)).most_common(1)
+        part = [module for module in work if most_used[0][0] in module.cimports] if most_used else work[:1]
+        if not run_forked(functools.partial(translate_sharing, part, context, known)):
+            sys.exit(1)
+        work = [module for module in work if module not in part]
 
 
 class Tenure(Distribution):
@@ -304,23 +369,15 @@ class BuildExt(build_ext):
 
     def translate_all(self) -> None:
         """Give each module its C++ source, and the files whose change makes it out of date."""
-        work = [(module.name, source := Path(module.sources[0]), inputs_of(source)) for module in self.extensions]
-
-        def translate_share(first: int) -> None:
-            for arguments in work[first :: jobs()]:
-                translate(*arguments)
-
-        # Forked processes instead of a pool: pip runs this file with `exec`, so its functions cannot be pickled.
-        fork = multiprocessing.get_context("fork")
-        workers = [fork.Process(target=translate_share, args=(first,)) for first in range(jobs())]
-        for worker in workers:
-            worker.start()
-        for worker in workers:
-            worker.join()
-        if any(worker.exitcode for worker in workers):
+        translations = list(map(Translation, self.extensions))
+        work = [translation for translation in translations if not translation.take_from_cache()]
+        shares = [work[first :: jobs()] for first in range(min(jobs(), len(work)))]
+        if shares:
+            print(f"translating {len(work)} modules to C++", file=sys.stderr, flush=True)
+        if not run_forked(*(functools.partial(translate, share) for share in shares)):
             raise CompileError("Cython has failed; its messages are above")
-        for module, (_, source, inputs) in zip(self.extensions, work, strict=True):
-            module.sources, module.depends = [str(cpp_of(source))], list(map(str, inputs))
+        for module, translation in zip(self.extensions, translations, strict=True):
+            module.sources, module.depends = [str(translation.target)], list(map(str, translation.inputs))
 
     def build_extension(self, ext: Extension) -> None:
         """Compile one module. Now and then a line says how far that is: all of them take minutes."""
