@@ -19,6 +19,7 @@ a sync that failed is never repeated. One thread at a time.
 """
 
 cimport cython
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
@@ -810,9 +811,11 @@ cdef class WriteAheadLog:
         self.close()
 
 
-def crc32c(const unsigned char[::1] data not None, uint32_t seed=0, *, bint portable=False) -> int:
-    """The checksum of the format, for tests that forge batches; `portable` takes the tables even where a faster way is."""
-    cdef const void* first = &data[0] if data.shape[0] else NULL
-    if portable:
-        return crc32c_portable(seed, first, data.shape[0])
-    return native_crc32c(seed, first, data.shape[0])
+def crc32c(data, uint32_t seed=0, *, bint portable=False) -> int:
+    """Returns the format's checksum of a bytes-like object. With `portable`, it uses tables instead of the processor."""
+    cdef Py_buffer view     # a typed memoryview would triple this module's compile time
+    cdef uint32_t checksum
+    PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
+    checksum = crc32c_portable(seed, view.buf, view.len) if portable else native_crc32c(seed, view.buf, view.len)
+    PyBuffer_Release(&view)
+    return checksum
