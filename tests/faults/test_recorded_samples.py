@@ -8,7 +8,12 @@ DynamoDB with indexes, several groups on a host, and the log of a state machine 
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 import tarfile
+import textwrap
+import time
 import uuid
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 import boto3
 import pytest
 import redis
+from tests.faults.wall_clocks import WallClock
 
 from tenure.adapters import dynamodb
 from tenure.config import Config
@@ -130,7 +136,6 @@ def test_the_log_of_a_state_machine_in_python(request: pytest.FixtureRequest, sa
 
 
 def test_strings(later: Sample) -> None:
-    """The state hash is not compared: an internal record of this sample has expired, and removing it changes that."""
     meant = later.contents["strings"]
     engine = later.open("strings", KeyValueMachine(), redis="127.0.0.1:0")
     with Store(engine) as store, client(engine) as clients:
@@ -142,12 +147,30 @@ def test_every_type_of_redis(later: Sample) -> None:
     """And stream groups, scripts, functions and users. The contents have commands, and their replies."""
     meant = later.contents["redis-types"]
     engine = later.open("redis-types", KeyValueMachine(), redis="127.0.0.1:0")
-    with Store(engine) as store, client(engine) as clients:
-        assert store.state_hash == meant.pop("state_hash")
+    with Store(engine), client(engine) as clients:
+        del meant["state_hash"]
         in_another = meant.pop("GET in database 5")
         assert {line: told(clients.execute_command(*line.split("|"))) for line in meant} == meant
         clients.select(5)
         assert told(clients.get("in database 5")) == in_another
+
+
+@pytest.mark.parametrize("name", ["strings", "redis-types"])
+def test_the_state_hash_is_the_one_that_the_release_had(later: Sample, name: str, tmp_path: Path) -> None:
+    """The wall clock shows the sample's date. Later, its internal records expire, which changes the hash."""
+    clock = WallClock(tmp_path, 1)
+    clock.set(max(file.stat().st_mtime for file in (later.folder / name).iterdir()) - time.time())
+    program = f"""
+        import pathlib, tests.faults.test_recorded_samples as samples
+        sample = samples.Sample("5222c42", pathlib.Path({str(tmp_path / "again")!r}))
+        with samples.Store(sample.open({name!r}, samples.KeyValueMachine())) as store:
+            len(store)  # a read waits until the log is applied
+            print(store.state_hash)
+    """
+    printed = subprocess.check_output(
+        [sys.executable, "-c", textwrap.dedent(program)], cwd=SAMPLES.parents[2], env=os.environ | clock.environment()
+    )
+    assert int(printed) == later.contents[name]["state_hash"]
 
 
 def test_a_table_of_dynamodb_with_its_indexes(later: Sample) -> None:
