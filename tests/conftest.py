@@ -7,6 +7,7 @@ imported.
 
 from __future__ import annotations
 
+import gc
 import importlib.abc
 import importlib.util
 import os
@@ -86,6 +87,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if needs_the_wheel(item) and item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(900))
+
+
+def pytest_collection_finish() -> None:
+    """Thousands of collected tests stay until the end. Without this, every full garbage collection scans them."""
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")

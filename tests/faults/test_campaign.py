@@ -9,6 +9,7 @@ from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import Holding, Life, judge_holdings, judge_lives, longest_idle_s
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_everything_is_explained(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when something is lost or done twice, something refused happens, or a lock has two holders, or none."""

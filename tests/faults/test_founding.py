@@ -78,6 +78,7 @@ def group_of(cluster: Cluster, id: int) -> tuple[int, ...]:
 # ------------------------------------------------------------------------------------------------------------- founding
 
 
+@pytest.mark.long
 def test_founders_that_start_one_by_one_say_whom_they_wait_for(cluster: Cluster) -> None:
     cluster.start(2)
     assert "member 1 " in told(cluster, 2, "founds")
@@ -91,6 +92,7 @@ def test_founders_that_start_one_by_one_say_whom_they_wait_for(cluster: Cluster)
     wait_until("nobody waits any more", lambda: not any(notices(cluster, id) for id in cluster.members), 10.0)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("restarted", [False, True])
 def test_members_that_were_written_into_a_file_found_nothing_beside_data(cluster: Cluster, restarted: bool) -> None:
     everybody = cluster.addresses[1]
@@ -186,6 +188,7 @@ def test_a_voter_that_lost_its_disk_elects_nobody(cluster: Cluster) -> None:
     assert [read(cluster, id, "k") for id in cluster.members] == ["new"] * 3
 
 
+@pytest.mark.long
 def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster) -> None:
     """Its settings say the old id for ever."""
     leader = start_all(cluster)
@@ -209,6 +212,7 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
     wait_until("nobody complains", lambda: not any(notices(cluster, id) for id in cluster.members), 3.0)
 
 
+@pytest.mark.long
 def test_an_operator_may_want_to_be_asked(tmp_path: Path, seed: int) -> None:
     settings = {"election_timeout_s": 0.6, "heartbeat_s": 0.05, "replace_lost_members": False}
     with Cluster(tmp_path, seed=seed, **settings) as cluster:

@@ -156,6 +156,7 @@ def test_a_follower_behind_a_one_way_cut_disturbs_nobody(
         judge(cluster, book)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_everybody_is_cut_off_from_everybody(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when a cut of seconds outlasts its healing because connections wait for TCP to ask again, which it does 6.4
@@ -184,6 +185,7 @@ def test_everybody_is_cut_off_from_everybody(tmp_path: Path, book: Book, seed: i
         judge(cluster, book)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when links that come and go wedge a connection, lose what was acknowledged, or let two leases overlap."""
@@ -226,6 +228,7 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
         judge(cluster, book)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when one slow follower costs the leader its lease, delays writes that the other one acknowledges, or, with

@@ -80,6 +80,7 @@ def kill_all(cluster: Cluster, book: Book, seed: int, rounds: int) -> None:
     print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(90)
 def test_nothing_acknowledged_is_lost_when_leaders_lose_power(
     tmp_path: Path, book: Book, seed: int, long: bool
@@ -100,6 +101,7 @@ def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
         judge(cluster, book)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.timeout(90)
 @pytest.mark.parametrize("everybody", [False, True])
 def test_without_syncs_the_loss_is_found(everybody: bool, tmp_path: Path, book: Book, seed: int) -> None:

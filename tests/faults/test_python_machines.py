@@ -70,6 +70,7 @@ class Member:
         return last[-1] if last else None
 
 
+@pytest.mark.long
 @pytest.mark.timeout(240)
 def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(tmp_path, seed, long):
     luck = random.Random(seed)

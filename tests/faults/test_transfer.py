@@ -154,6 +154,7 @@ def race(cluster: Cluster, load: Load, source: random.Random) -> None:
     print(f"race: {answer.get('code') or answer['out']}")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_transfers_around_a_partition_of_the_target(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str

@@ -11,6 +11,7 @@ import pytest
 from tests.faults.unguarded import ROOT
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize(
     "command",

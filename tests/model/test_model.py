@@ -72,6 +72,7 @@ def test_without_a_guard_its_invariant_fails(name: str) -> None:
         assert result.violation in breaks(result), result.explain()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", [name for name, gap in GAPS.items() if gap.breaks is None])
 def test_defence_in_depth_breaks_nothing_alone(name: str) -> None:
     result = without(name)

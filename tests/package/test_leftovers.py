@@ -6,6 +6,8 @@ import sys
 import time
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).parents[1]
 
 LEAVES = """
@@ -16,6 +18,7 @@ def test_one():
 """
 
 
+@pytest.mark.long
 def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     (tmp_path / "test_a.py").write_text(LEAVES)

@@ -121,6 +121,7 @@ def operations(draw: st.DrawFn) -> Operation:
     return Operation(0, op, "k", value, out, call, call + length, status)  # type: ignore[arg-type]
 
 
+@pytest.mark.long
 @pytest.mark.timeout(300)  # every permutation, in Python; some interpreters take ten times as long as others
 @settings(max_examples=1500, deadline=None)
 @given(st.lists(operations(), max_size=6))

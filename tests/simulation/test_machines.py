@@ -20,6 +20,7 @@ def what(report) -> list[str]:
     return [found.what for found in report.violations if isinstance(found, MachineViolation)]
 
 
+@pytest.mark.long(keep=4)
 @pytest.mark.parametrize("profile", ["calm", "swarm", "crashes", "snapshots", "membership"])
 @pytest.mark.parametrize(
     "workload",
@@ -40,6 +41,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
         assert total["restarts"] > 0
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize(
     ("machine", "profile", "found"),
     [

@@ -84,6 +84,7 @@ def test_in_a_terminal_it_draws_a_picture():
         assert part in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn.decode())
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_leaves_nothing_behind(tmp_path, number):
     """A closed terminal, or `timeout`."""

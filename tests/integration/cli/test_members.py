@@ -166,6 +166,7 @@ def test_a_host_joins_a_member_that_lives_in_a_program(tmp_path):
             joined.clean_up()
 
 
+@pytest.mark.long
 def test_a_host_that_joins_late_gets_a_snapshot(hosts):
     while hosts.running[hosts.leader()].status()["first_index"] == 1:
         write(hosts, 1000)
@@ -175,6 +176,7 @@ def test_a_host_that_joins_late_gets_a_snapshot(hosts):
     assert len(hosts.hashes()) == 1
 
 
+@pytest.mark.long
 def test_a_learner_stays_one_until_somebody_promotes_it(hosts):
     hosts.join(4, "--learner")
     assert hosts.command("members", "list")["learners"] == [4]
@@ -184,6 +186,7 @@ def test_a_learner_stays_one_until_somebody_promotes_it(hosts):
     assert hosts.command("members", "remove", "4")["learners"] == []
 
 
+@pytest.mark.long
 def test_a_member_that_joined_comes_back_without_anybodys_answer(hosts):
     hosts.join(4)
     for id in (1, 2, 3, 4):
@@ -200,6 +203,7 @@ def test_a_member_that_joined_comes_back_without_anybodys_answer(hosts):
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
+@pytest.mark.long
 def test_a_member_that_joined_is_ready_before_the_others_are_back(hosts):
     """Fails when its command, which still says `--join`, is more than a restart."""
     hosts.join(4)
@@ -214,6 +218,7 @@ def test_a_member_that_joined_is_ready_before_the_others_are_back(hosts):
     assert hosts.running[4].status()["state"] in ("leader", "follower")
 
 
+@pytest.mark.long
 def test_a_host_that_is_killed_while_it_joins_finishes_when_it_starts_again(hosts):
     write(hosts, 5000)
     for seconds in (0.4, 0.8, 1.2):
@@ -229,6 +234,7 @@ def test_a_host_that_is_killed_while_it_joins_finishes_when_it_starts_again(host
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
+@pytest.mark.long
 def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
     hosts.join(4)
     hosts.stop(4, signal.SIGKILL)
@@ -238,6 +244,7 @@ def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
     hosts.whole()
 
 
+@pytest.mark.long
 def test_an_empty_directory_is_not_let_in_under_an_id_that_was_removed(hosts):
     hosts.join(4)
     hosts.stop(4, signal.SIGKILL)
@@ -250,6 +257,7 @@ def test_an_empty_directory_is_not_let_in_under_an_id_that_was_removed(hosts):
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 5]
 
 
+@pytest.mark.long
 def test_a_removed_member_does_not_come_back(hosts):
     hosts.join(4)
     hosts.stop(4)
@@ -279,6 +287,7 @@ def test_a_leader_that_is_removed_hands_over(hosts):
     hosts.whole()
 
 
+@pytest.mark.long
 def test_a_member_takes_a_snapshot_when_it_is_told_to(hosts):
     write(hosts, 100)
     id = hosts.leader()
@@ -288,6 +297,7 @@ def test_a_member_takes_a_snapshot_when_it_is_told_to(hosts):
     assert list((hosts.folder / str(id)).glob("snap-*"))
 
 
+@pytest.mark.long
 def test_a_token_guards_it_all(tmp_path):
     hosts = Hosts(tmp_path, token=True)
     try:

@@ -67,6 +67,7 @@ class Pods:
             one.clean_up()
 
 
+@pytest.mark.long
 @own_names
 def test_a_first_start_in_order_and_a_rolling_restart_with_new_addresses(names: Names) -> None:
     pods = Pods(names)

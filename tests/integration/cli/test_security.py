@@ -72,6 +72,7 @@ def local(address: str) -> str:
     return address.replace("0.0.0.0", "127.0.0.1")
 
 
+@pytest.mark.long
 def test_a_cluster_for_other_machines(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]

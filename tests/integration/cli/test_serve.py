@@ -169,6 +169,7 @@ def test_three_members_from_one_file_and_their_status(serve, tmp_path):
     assert "no answer" in shown.stdout
 
 
+@pytest.mark.long
 def test_status_waits_until_the_cluster_is_whole(serve, tmp_path):
     file = cluster_file(tmp_path)
     first = serve(file, "--id", "1")
@@ -239,6 +240,7 @@ def test_a_directory_in_use_is_refused(serve, tmp_path):
     assert second.stdout == ""
 
 
+@pytest.mark.long(keep=3)
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

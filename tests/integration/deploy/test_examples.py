@@ -184,11 +184,13 @@ def check(names: Names, example, scheme: str) -> None:
         assert len(leaders) == 1
 
 
+@pytest.mark.long
 @own_names
 def test_the_pods_of_the_manifest_find_each_other(names: Names) -> None:
     check(names, pods, "https")
 
 
+@pytest.mark.long
 @own_names
 def test_the_services_of_the_compose_file_find_each_other(names: Names) -> None:
     check(names, services, "http")

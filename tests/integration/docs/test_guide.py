@@ -54,6 +54,12 @@ DOCUMENTS = [
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 EARLIER = [page for page in released() if not page.endswith("recipes.md")]  # test_recipes.py has those
 pytestmark = pytest.mark.timeout(300)
+SLOW_PAGES = {
+    "docs/operations.md",
+    "docs/dynamodb.md",
+    "docs/security.md",
+    *EARLIER,
+}  # they start many members
 
 
 @pytest.fixture
@@ -118,7 +124,10 @@ def test_python_examples(document, place):
     run([sys.executable, "-W", "error", "-"], script, work, environment)
 
 
-@pytest.mark.parametrize("document", [*DOCUMENTS, *(pytest.param(page, marks=pytest.mark.long) for page in EARLIER)])
+@pytest.mark.parametrize(
+    "document",
+    [pytest.param(page, marks=pytest.mark.long if page in SLOW_PAGES else ()) for page in (*DOCUMENTS, *EARLIER)],
+)
 def test_console_examples(document, place):
     work, environment = place
     found = blocks(document)

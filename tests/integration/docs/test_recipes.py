@@ -163,6 +163,7 @@ class Visitors(threading.Thread):
                 self.failures.append((status, body))
 
 
+@pytest.mark.long
 def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     pytest.importorskip("fastapi", reason="no build for this interpreter")
     cooked = recipe("FastAPI")
@@ -314,6 +315,7 @@ def test_uvicorn_workers_go_on_when_the_holder_is_killed(recipe):
     stop_all(cooked, server)
 
 
+@pytest.mark.long
 @shared
 def test_django_its_reloader_and_its_commands_see_the_same(recipe):
     pytest.importorskip("django", reason="no build for this interpreter")
@@ -353,6 +355,7 @@ def test_a_pool_of_multiprocessing_shares_the_store(recipe, method):
     cooked.until(lambda: not (cooked.folder / "data" / "member.sock").exists(), "the end of the member")
 
 
+@pytest.mark.long
 def test_celery_workers_use_one_store(recipe):
     pytest.importorskip("celery", reason="no build for this interpreter")
     cooked = recipe("Celery")

@@ -31,6 +31,7 @@ def program(name):
     return path
 
 
+@pytest.mark.long
 def test_the_aws_command_line(server):
     aws = program("aws")
 

@@ -190,6 +190,7 @@ class Registers(Client):
         return True
 
 
+@pytest.mark.long
 def test_histories_are_linearizable_while_leaders_are_killed(members, balancer, tmp_path):
     """No counter counts twice, though the SDK repeats what was under way at a member that was killed."""
     stop = threading.Event()
@@ -258,6 +259,7 @@ class Teller(Client):
         return [MONEY] * ACCOUNTS
 
 
+@pytest.mark.long
 def test_a_bank_keeps_its_money_while_leaders_are_killed(members, balancer):
     bank = client(balancer.port)
     for number in range(ACCOUNTS):

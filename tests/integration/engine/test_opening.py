@@ -95,6 +95,7 @@ def own_threads():
     return [one.name for one in threading.enumerate() if one.name.startswith("tenure")]
 
 
+@pytest.mark.long
 def test_ctrl_c_at_any_line_of_the_opening_leaves_nothing_open(tmp_path):
     address = free_addresses([1])[1]
     for at in range(1, 200):

@@ -204,6 +204,7 @@ def test_what_was_received_survives_a_restart_of_the_receiver(linked):
     assert not files(cluster.folder / str(BEHIND), "snapnew-in")
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("damage", ["header", "middle", "end", "cut"])
 def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(linked, damage):
     cluster = linked()
@@ -265,6 +266,7 @@ def test_over_a_slow_link_the_log_is_sent_once(linked):
     assert 3000 * SIZE < forwarded < 1.3 * 3000 * SIZE
 
 
+@pytest.mark.long
 def test_a_member_that_is_at_a_snapshot_does_not_hold_the_log_for_ever(linked):
     """Above the limit it is offered the latest snapshot, and the leader forgets what it kept."""
     cluster = linked(max_snapshot_hold_bytes=4 << 20)

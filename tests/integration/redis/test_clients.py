@@ -51,6 +51,7 @@ def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(o
         assert other.call("GET", "last") == b"word"
 
 
+@pytest.mark.long(keep=1)
 def test_who_sends_too_much_and_takes_nothing_is_closed(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_backlog_bytes=1_000_000, redis_io_threads=io_threads) as made:
         member = made.leader()

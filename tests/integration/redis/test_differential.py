@@ -138,6 +138,7 @@ def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]
         return [wire.call(*r) for r in requests]
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.timeout(300)
 @settings(
     max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]

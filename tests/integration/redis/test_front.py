@@ -284,6 +284,7 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
             assert len(wire.reply()) == 1_000_000
 
 
+@pytest.mark.long(keep=1)
 def test_what_a_client_has_under_way_may_hold_so_many_bytes(held_apart: Cluster) -> None:
     """Large requests are not read before there is room for them, however few they are."""
     network = held_apart.network
@@ -487,6 +488,7 @@ def outcome_kind(reply: object) -> str:
     return word
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize("through", ["leader", "follower"])
 def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str) -> None:
@@ -535,6 +537,7 @@ def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str
                 assert tally["closed"] == 0
 
 
+@pytest.mark.long(keep=1)
 def test_without_a_quorum_everything_is_answered(trio: Cluster) -> None:
     leader = trio.leader()
     others = [m for m in trio.members.values() if m is not leader]

@@ -54,6 +54,7 @@ def count(port: int, is_over: threading.Event) -> list[object]:
     return replies
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "silent"])
 @pytest.mark.timeout(120)
 def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: signal.Signals) -> None:

@@ -251,6 +251,7 @@ def environment() -> dict[str, str]:
     return {**os.environ, "NODE_PATH": node_modules()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("program", ["ioredis.js", "node_redis.js", "redis_rb.rb"])
 def test_clients_of_other_languages_find_the_leader_and_follow_it(tmp_path: Path, program: str) -> None:
     command = command_of(program)

@@ -165,6 +165,7 @@ def test_invalidations_are_redirected(member: Member, redis_server: int, protoco
             assert " flags=tR " in str(client.call("CLIENT", "INFO"))
 
 
+@pytest.mark.long(keep=1)
 def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
     member: Member, shared: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -123,6 +123,7 @@ def one_set(dice: random.Random) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_replies_are_those_of_a_real_server(beside: Beside, seed: int):
     dice = random.Random(seed)

@@ -55,6 +55,7 @@ def sort(dice: random.Random) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize("seed", range(3))
 def test_sort(beside: Beside, seed: int):
     dice = random.Random(seed)

@@ -178,6 +178,7 @@ def groups(dice: random.Random, ids: Ids) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_replies_are_those_of_a_real_server(beside: Beside, seed: int):
     dice = random.Random(seed)

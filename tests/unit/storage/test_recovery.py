@@ -73,6 +73,7 @@ def test_the_segment_reads_as_described(written):
     assert not any(data[found[-1][1] :])
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("how", ["zeros", "garbage", "short"])
 def test_a_tail_torn_at_any_byte_is_cut_and_never_read_again(written, open_log, folder, how):
     path, data, found = written
