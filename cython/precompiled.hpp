@@ -2,7 +2,7 @@
 // None of tenure's own headers belongs here: a change to it would not rebuild the modules.
 // Nor do <string>, <mutex> and the containers: every module would instantiate their templates.
 #define PY_SSIZE_T_CLEAN
-#define _GLIBCXX_BITS_SPECFUN_H 1  // leaves the Bessel functions and their like out of <cmath>, for the same reason
+#define _GLIBCXX_BITS_SPECFUN_H 1  // leaves the Bessel functions and similar ones out of <cmath>, for the same reason
 #include <Python.h>
 
 #include <fcntl.h>

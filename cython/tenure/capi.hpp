@@ -2,8 +2,9 @@
 // "tenure._core.capsule.api". No library is linked: import tenure, fetch the table once, keep it until the process exits.
 //
 // Rules. `tenure_import` and `tenure_fence_from_object` need the GIL (or an attached thread); everything else needs
-// neither the GIL nor a Python thread, never blocks, and may be called from any thread. A fence handle is counted: what was
-// taken from an object or retained is released once. It may outlive the object and the engine; then it only says no.
+// neither the GIL nor a Python thread, never blocks, and may be called from any thread. A fence handle is
+// reference-counted: what was taken from an object or retained is released once. It may outlive the object and the
+// engine; then it reports no lease.
 //
 // Versions. `version` changes when a function changes its meaning; functions are only ever added at the end, and
 // `size_bytes` tells how far the table of the installed tenure reaches.
@@ -21,12 +22,12 @@ typedef struct tenure_fence tenure_fence;  // opaque
 typedef struct tenure_capi {
     uint32_t version;
     uint32_t size_bytes;
-    tenure_fence* (*fence_from_object)(PyObject* object);  // needs the GIL. A new handle, or null with an exception set
-    tenure_fence* (*fence_retain)(tenure_fence* handle);  // one more reference to the handle
-    void (*fence_release)(tenure_fence* handle);  // gives up one reference; the last one frees the handle
+    tenure_fence* (*fence_from_object)(PyObject* object);   // needs the GIL; a new handle, or null with an exception set
+    tenure_fence* (*fence_retain)(tenure_fence* handle);  // adds a reference to the handle
+    void (*fence_release)(tenure_fence* handle);  // releases one reference; the last one frees the handle
     int64_t (*fence_try_lease_read)(tenure_fence* handle);  // the applied index; -1 without a valid lease: ask a quorum
     int64_t (*fence_applied_index)(tenure_fence* handle);  // the applied index, with no promise that it is recent
-    int64_t (*fence_lease_remaining_ns)(tenure_fence* handle);  // for how long the lease holds; 0 without one
+    int64_t (*fence_lease_remaining_ns)(tenure_fence* handle);  // how long the lease remains valid; 0 without one
 } tenure_capi;
 
 // The table, once tenure_import succeeded in this translation unit.

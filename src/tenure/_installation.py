@@ -1,4 +1,4 @@
-"""Whether this installation can run a member. The wheel for other systems than Linux has only the client."""
+"""Whether this installation can run a member. The wheel for systems other than Linux has only the client."""
 
 from __future__ import annotations
 

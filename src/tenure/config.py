@@ -83,8 +83,8 @@ def check_listen_address(
     if lacking and not (loopback or insecure):
         raise refuse(
             "insecure",
-            f"{address} is not loopback: to be reached by other machines it needs {' and '.join(lacking)}; "
-            "insecure=True, for tests, lets strangers read and write everything",
+            f"{address} is not loopback: an address that other machines can reach needs {' and '.join(lacking)}; "
+            "for tests, insecure=True lets anyone read and write everything",
         )
 
 
@@ -93,7 +93,7 @@ class Config:
     """The settings of one member.
 
     Attributes:
-        tick_s: The step of the member's timers, in seconds. Values: 0.001 to 1.
+        tick_s: The resolution of the member's timers, in seconds. Values: 0.001 to 1.
         heartbeat_s: How often a leader sends heartbeats. Values: a multiple of `tick_s`.
         election_timeout_s: A follower stands for election when it has not heard from a leader for this long. Each
             member adds a random time, at most as much again. Values: a multiple of `tick_s`, longer than `heartbeat_s`.
@@ -101,16 +101,16 @@ class Config:
             that promise. None: one tick less than `election_timeout_s`, at most 10. Values: up to 10, shorter than
             `election_timeout_s`.
         clock_rate_bound: How far the rate of any member's clock may be off. Linux corrects clocks by slowing or
-            speeding them up by at most a tenth, so a smaller bound is safe only if your machines keep it. In a file,
-            write "1/8". Values: a `Fraction` from 0 to below 1, denominator at most 1000.
+            speeding them up by at most a tenth, so a smaller bound is safe only if your machines stay within it. In a
+            file, write "1/8". Values: a `Fraction` from 0 to below 1, denominator at most 1000.
         reads: "lease" answers reads from the leader's memory while it holds a lease, and asks a quorum otherwise.
             "read_index" always asks a quorum; choose it if clocks may exceed `clock_rate_bound`. Values: "lease" or
             "read_index".
         max_message_bytes: The largest message between members; only a single command may be larger. It is also the
             largest command for a state machine in Python. Values: at least 1.
         max_unit_bytes: The largest value in the key-value store, and the most that one command, script or transaction
-            may change. Keys may take 64 KiB besides. `max_frame_bytes` less 128 KiB is a limit, too. Values: at least
-            1.
+            may change. Keys may take another 64 KiB. It is also limited to `max_frame_bytes` minus 128 KiB. Values: at
+            least 1.
         max_inflight_messages: How many messages with log entries may be on their way to one follower. Values: 1 to
             2147483647.
         max_inflight_bytes: How many bytes of log entries may be on their way to one follower. Values: at least 1.
@@ -118,14 +118,14 @@ class Config:
             at least `max_message_bytes`.
         max_pending_reads: Above this number of waiting quorum reads, a leader refuses further ones with `Overloaded`.
             Values: 1 to 2147483647.
-        max_frame_bytes: The largest frame that a member accepts from a peer. With a `max_queued_bytes` from 16 to
-            40 MiB, the default is that. Values: at least twice `max_message_bytes`, at most 4 GiB less 1 byte.
-        max_queued_bytes: What may wait for one slow peer. Above this size, messages to it are dropped and sent again
-            later. Values: at least `max_frame_bytes`.
+        max_frame_bytes: The largest frame that a member accepts from a peer. If `max_queued_bytes` is between 16 and 40
+            MiB, this defaults to the same value. Values: at least twice `max_message_bytes`, at most 4 GiB less 1 byte.
+        max_queued_bytes: How many bytes may be queued for one slow peer. Above this size, messages to it are dropped
+            and sent again later. Values: at least `max_frame_bytes`.
         segment_bytes: The size of one file of the log. Values: at least twice `max_message_bytes`.
         snapshot_every: A member takes a snapshot after this many log entries, or after 64 MiB of them, and then removes
             the old part of the log. Writes that arrive together can share an entry. 0: no snapshots. The log of a state
-            machine without snapshots is never shortened. Values: at least 0.
+            machine without snapshots is never compacted. Values: at least 0.
         max_snapshot_hold_bytes: How much of the log a leader keeps in memory for a member that is loading a snapshot;
             each command counts 256 bytes extra. Above this size the member starts again with the latest snapshot.
             Values: at least 1.
@@ -133,31 +133,31 @@ class Config:
             the store larger are refused with `StoreFull`; reads and deletions still work. None: no limit but the
             machine's. Values: at least 1.
         max_stream_bytes: The memory that the records of all DynamoDB streams may take together. Above it, the oldest
-            records are dropped before their day is over. None: 256 MiB, or a quarter of `max_memory_bytes` if that is
+            records are dropped before they are a day old. None: 256 MiB, or a quarter of `max_memory_bytes` if that is
             less. Use the same value on all members. Values: at least 1.
         fsync: "always" syncs every write to disk before it is acknowledged. "never" is for tests: a power cut then
             loses acknowledged writes. Values: "always" or "never".
         stall_limit_s: A leader whose disk takes longer than this for a write gives up leadership. None:
             `election_timeout_s`. Values: above 0.
-        call_timeout_s: The time limit of calls that name none. Values: above 0.
+        call_timeout_s: The default timeout of calls. Values: above 0.
         shutdown_timeout_s: How long a graceful stop may take. Values: above 0.
         busy_poll_s: How long a member polls for answers of its peers and its disk before it sleeps. 0.00002 makes
             quorum reads about a quarter faster if the members have their cores to themselves. If other programs compute
             on the same cores, it makes writes several times slower. None: no polling. Values: up to 0.001.
         upgrade_trial_s: After the last member was upgraded, every member can return to the former version for this
             long. Only then does the log use features that the former version does not know. Values: above 0.
-        replace_lost_members: If true, the leader replaces a voter that lost its disk by itself, at most four times a
-            day. If false, an operator does it with `tenure members replace`. Values: true or false.
+        replace_lost_members: If true, the leader replaces a voter that lost its disk automatically, at most four times
+            a day. If false, an operator does it with `tenure members replace`. Values: true or false.
         secret_file: The file with the secret that all members share, made by `tenure secret`. Members use it to
-            recognise each other and to encrypt their connections. With several lines, the member shows the first secret
-            and accepts all. Values: a path.
+            recognise each other and to encrypt their connections. With several lines, the member presents the first
+            secret and accepts all. Values: a path.
         certificate_file: The file with this member's certificate, followed by any intermediate certificates. Redis
             clients, DynamoDB clients and the admin endpoint are then served by TLS. Without `secret_file`, members use
             it among themselves, too. Values: a path, together with `key_file`.
         key_file: The file with the certificate's private key, without a password. Values: a path, together with
             `certificate_file`.
-        authority_file: The file with the authority that signs members' certificates. It must sign for nobody else,
-            since without `secret_file` every holder of such a certificate is a member. Values: a path.
+        authority_file: The file with the authority that signs members' certificates. It must sign no other
+            certificates, since without `secret_file` every holder of such a certificate is a member. Values: a path.
         tells_address: If true, a member tells its peers its address, so that they find it after it has moved. Set it to
             false if each peer needs a different address for this member, as with port forwarding. Values: true or
             false.
@@ -253,7 +253,7 @@ class Config:
 
     def _check_times(self) -> None:
         if not 1_000_000 <= self.tick_ns <= NS:
-            raise refuse("tick_s", "a tick lasts between 1 ms and 1 s")
+            raise refuse("tick_s", "must be between 1 ms and 1 s")
         if self.busy_poll_s is not None and self.busy_poll_s > MAX_BUSY_POLL_S:
             raise refuse("busy_poll_s", f"must be at most {MAX_BUSY_POLL_S:g} s")
         self._whole_ticks("heartbeat_s", self.heartbeat_s)

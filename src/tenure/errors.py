@@ -148,7 +148,7 @@ class ProposalRefused(Refused):
 
 
 class InvalidArgument(Refused, ValueError):
-    """The call can never succeed as it stands.
+    """The call can never succeed with these arguments.
 
     Correct the argument that the message names; `details["field"]` has its name where there is one.
     """
@@ -173,7 +173,7 @@ class TooLarge(InvalidArgument):
 class CommandFailed(Refused):
     """The state machine raised an exception for this command, so no member applies it.
 
-    Find the exception in the leader's log and correct the state machine. `index` is the command's place in the log.
+    Find the exception in the leader's log and correct the state machine. `index` is the command's position in the log.
     """
 
     code = "command_failed"
@@ -350,7 +350,7 @@ class BegunAnew(MemberFailed):
     """This member lost its directory and founded a new group, although its old group still exists.
 
     Start the member with an empty directory to rejoin the old group. Writes since it lost its directory are in its
-    present directory only, so keep a copy.
+    current directory only, so keep a copy.
     """
 
     code = "begun_anew"
@@ -384,7 +384,7 @@ class StateDiverged(MemberFailed):
 class Unauthorized(Refused):
     """The admin endpoint needs a token, and the request had none or a wrong one.
 
-    Name the token's file by `--token-file`, or set `TENURE_ADMIN_TOKEN`.
+    Pass the token's file with `--token-file`, or set `TENURE_ADMIN_TOKEN`.
     """
 
     code = "unauthorized"
@@ -393,7 +393,7 @@ class Unauthorized(Refused):
 class AddressUnavailable(Refused):
     """The member cannot listen on this address.
 
-    End the program that uses `address`, or choose another one. `errno` has the system's reason.
+    Stop the program that uses `address`, or choose another one. `errno` has the system's reason.
     """
 
     code = "address_unavailable"
@@ -498,7 +498,7 @@ class OlderFormat(StorageError):
 class DiskFull(StorageError):
     """The disk has no space left for the log. Acknowledged writes are safe.
 
-    Make room, then restart the member.
+    Free some space, then restart the member.
     """
 
     code = "disk_full"

@@ -3,7 +3,7 @@
     PYTHONPATH=build/previous/COMMIT/src python tests/faults/record_formats.py tests/faults/recorded/v3
 
 Run as a script over the build to be recorded. A recording is never replaced: when a format gets a new version, a new
-recording stands beside the old one, and both must be read as long as the old version is supported. `v1` is of the first
+recording is added to the old one, and both must be read as long as the old version is supported. `v1` is of the first
 store, `v2` of protocol 1 with the present log, `v3` of protocol 2.
 """
 
@@ -91,7 +91,7 @@ def entries() -> dict[str, bytes]:
     }
     found = {}
     for index, (name, change) in enumerate(changes.items(), 1):
-        store.unit(NOW_MS + index // 4)
+        store.begin_atomic_write(NOW_MS + index // 4)
         change()
         entry = store.entry()
         assert entry is not None, name
@@ -101,7 +101,7 @@ def entries() -> dict[str, bytes]:
 
 
 def requests() -> dict[str, bytes]:
-    """How those who do not lead ask the leader, in every language."""
+    """The requests that followers send to the leader, in every request language."""
     reads = {b"there": True, b"absent": False}
     ranges: list[tuple[bytes, bytes | None, int]] = [(b"a", b"b", 7), (b"k", None, 0)]
     writes = {b"new": (b"value", 0), b"short": (b"", 5000), b"gone": None}

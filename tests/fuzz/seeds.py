@@ -339,7 +339,7 @@ def dumps() -> dict[str, bytes]:
         if name in {"string", "splice", "stream"}:
             found[name] = b"".join(store.dump())
     store.lead(2, 100)
-    store.unit()
+    store.begin_atomic_write()
     for number in range(100):
         store.element(0, b"many", 4, number.to_bytes(8, "big") + b"%d" % number)
     entry = store.entry()

@@ -1,5 +1,5 @@
 // The layout of a published applied index, its lifetime, and the one load that a fence makes. Publishing and waiting are in
-// `applied_index.pyx`. The memory is counted and outlives its readers.
+// `applied_index.pyx`. The memory is reference-counted and outlives its readers.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -12,8 +12,8 @@ constexpr int64_t NO_WAITERS = INT64_MAX;
 struct AppliedWord {
     alignas(64) std::atomic<int64_t> index;           // a cache line of its own: every fence reads it
     alignas(64) std::atomic<int64_t> lowest_wanted;   // the smallest index that a waiter may be asleep for
-    std::atomic<uint32_t> round;                      // the futex word; moves on with every wake-up
-    std::atomic<int32_t> failure;                     // 0 while the member lives
+    std::atomic<uint32_t> round;                      // the futex word; incremented by every wake-up
+    std::atomic<int32_t> failure;                     // 0 while the member is running
     std::atomic<int64_t> references;
 };
 

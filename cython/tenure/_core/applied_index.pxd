@@ -1,7 +1,7 @@
 """The published applied index of a member: one writer, any number of readers and waiters.
 
 The writer is the thread that applies entries. A reader needs one load. A waiter sleeps until the index it wants was
-applied, the member failed, or its time is over.
+applied, the member failed, or its timeout expires.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t

@@ -21,7 +21,7 @@ from tenure._core.posix cimport EINTR, ETIMEDOUT, futex_wait, futex_wake_all
 
 import threading
 
-cdef int64_t SLICE_NS = 50_000_000                        # the main thread looks for signals this often while it waits
+cdef int64_t SLICE_NS = 50_000_000                        # the main thread checks for signals this often while it waits
 
 
 cdef void wake_all(AppliedWord* applied) noexcept nogil:

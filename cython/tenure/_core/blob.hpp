@@ -1,8 +1,8 @@
 // Immutable bytes with a reference count: the payload of a log entry, shared without copying by the log, the messages
 // in flight, the log writer and the state machine. Any thread may retain or release.
 //
-// Blobs that come and go together may stand in one block of memory: one allocation for all entries of a message. Each counts
-// its own references; the block counts the blobs in it that live, and goes with the last one.
+// Blobs with similar lifetimes may share one block of memory: one allocation for all entries of a message. Each counts
+// its own references; the block counts its live blobs, and is freed with the last one.
 #pragma once
 #include <atomic>
 #include <cstddef>
@@ -14,15 +14,15 @@
 namespace tenure {
 
 struct Blob {
-    std::atomic<int32_t> references;  // BLOB_IN_BLOCK set: 8 bytes before this stands how far behind its block's start it is
+    std::atomic<int32_t> references;  // with BLOB_IN_BLOCK, the 8 bytes before this hold its offset in the block
     uint32_t size;
     char* bytes() noexcept { return reinterpret_cast<char*>(this + 1); }
 };
 
 struct BlobBlock {
-    std::atomic<int32_t> references;  // of the blobs in it, and its maker's
+    std::atomic<int32_t> references;  // one for each live blob, and one for its creator
     uint32_t unused;
-    size_t used;  // bytes of it
+    size_t used;  // bytes in use
 };
 
 constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
@@ -63,14 +63,14 @@ inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) 
     return blob;
 }
 
-// The maker is done with it.
+// Releases the creator's reference.
 inline void blob_block_release(BlobBlock* block) noexcept {
     // acq_rel: every use before any release happens before the memory is freed
     if (block != nullptr && block->references.fetch_sub(1, std::memory_order_acq_rel) == 1) std::free(block);
 }
 
-// Of a blob in a block, whose last reference is gone. Not inlined: a compiler that sees where another blob was allocated
-// takes the bytes before it for a mistake.
+// Frees a blob in a block after its last reference is gone. Not inlined: a compiler that sees where another blob was
+// allocated would warn about reading the bytes before it.
 __attribute__((noinline)) inline void blob_leave_block(Blob* blob) noexcept {
     uint64_t distance;
     std::memcpy(&distance, reinterpret_cast<char*>(blob) - sizeof(distance), sizeof(distance));

@@ -18,4 +18,4 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
         pass
     BlobBlock* blob_block_new(size_t room) noexcept             # each blob needs BLOB_ROOM_BYTES plus its size; null: no memory
     Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) noexcept
-    void blob_block_release(BlobBlock* block) noexcept          # the maker is done with it; null is fine
+    void blob_block_release(BlobBlock* block) noexcept          # releases the creator's reference; null is fine

@@ -12,7 +12,7 @@ namespace tenure {
 #if defined(__linux__)
 constexpr int LEASE_CLOCK = CLOCK_BOOTTIME;
 #elif defined(__APPLE__)
-constexpr int LEASE_CLOCK = CLOCK_MONOTONIC;  // Darwin's CLOCK_MONOTONIC goes on through sleep
+constexpr int LEASE_CLOCK = CLOCK_MONOTONIC;  // Darwin's CLOCK_MONOTONIC keeps running during sleep
 #else
 #error "no suspend-aware monotonic clock is known for this system"
 #endif
@@ -36,7 +36,7 @@ inline int64_t clock_now_ns() noexcept {
 // Nanoseconds of the clock that timeouts are measured by; futex and condition waits use the same one.
 inline int64_t clock_monotonic_ns() noexcept { return clock_read_ns(CLOCK_MONOTONIC); }
 
-// The same clock as it stood at the kernel's last tick, some milliseconds ago at most, for a fifth of the price.
+// The same clock as of the kernel's last tick: at most a few milliseconds old, and five times cheaper to read.
 inline int64_t clock_monotonic_coarse_ns() noexcept {
 #if defined(__linux__)
     return clock_read_ns(CLOCK_MONOTONIC_COARSE);

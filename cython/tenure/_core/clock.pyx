@@ -1,4 +1,4 @@
-"""The lease clock for Python: CLOCK_BOOTTIME on Linux, which goes on counting while the machine is suspended.
+"""The lease clock for Python: CLOCK_BOOTTIME on Linux, which keeps counting while the machine is suspended.
 
 Any thread may call anything here. Nothing raises: a clock that cannot be read is 0, and 0 never holds a lease.
 """

@@ -1,6 +1,6 @@
-// CRC-32C (Castagnoli), the checksum of log batches and of frames. Pure functions: any thread, no state. The processor's
-// own instruction does the work where it has one, which is asked at run time; the tables do it elsewhere. Seeds chain:
-// crc32c(crc32c(s, a), b) is crc32c(s, a followed by b), and the seed of a checksum that stands alone is 0.
+// CRC-32C (Castagnoli), the checksum of log batches and of frames. Pure functions: any thread, no state. The
+// processor's CRC instruction is used if a run-time check finds it; otherwise tables are used. Seeds chain:
+// crc32c(crc32c(s, a), b) is crc32c(s, a followed by b), and the seed of a standalone checksum is 0.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -13,7 +13,7 @@
 namespace tenure {
 
 struct Crc32cTables {
-    uint32_t of[8][256];  // of[k][b]: the effect of byte b with k zero bytes behind it
+    uint32_t of[8][256];  // of[k][b]: the effect of byte b with k zero bytes after it
 
     constexpr Crc32cTables() noexcept : of() {
         for (uint32_t b = 0; b < 256; b++) {

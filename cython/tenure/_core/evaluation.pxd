@@ -15,7 +15,7 @@ from tenure._core.vec cimport Vec
 cdef enum EvaluationCode:
     EVALUATION_DONE = 0         # `answer` has the result, which may be an error reply
     EVALUATION_BLOCKED = 1        # nothing changed, no answer yet: evaluate it again when `woken` returns its ticket
-    EVALUATION_PAUSED = 2       # unfinished: call `resume`. Meanwhile nothing else is evaluated; see `beside`
+    EVALUATION_PAUSED = 2       # unfinished: call `resume`. Meanwhile nothing else is evaluated; see `while_paused`
     EVALUATION_MALFORMED = 3    # not a valid request for this machine: nothing was changed
     EVALUATION_NO_MEMORY = 4    # out of memory for the answer or the changes: nothing was changed
     EVALUATION_TOO_LARGE = 5    # it would make a value above the limit: nothing was changed
@@ -26,7 +26,7 @@ cdef struct Evaluation:
     # Every member knows the kinds of changes up to `kinds`, so they may be logged. Until this is called, only the kinds
     # that every build knows are allowed.
     void (*agree)(void* self, uint32_t kinds) noexcept nogil
-    # Whether this build knows everything in an entry. Asked when it could not be applied.
+    # Whether this build knows everything in an entry. Called when the entry could not be applied.
     bint (*understands)(const void* self, const char* entry, uint32_t size) noexcept nogil
     # Called first. Above `max_bytes` (UINT64_MAX: no limit) the machine refuses to grow. No single value may exceed
     # `max_value_bytes`.
@@ -51,7 +51,7 @@ cdef struct Evaluation:
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
     # While a request is paused: tries to answer another one that changes nothing and needs no confirmation by the log (it
     # kills the paused request, or gets a "busy" reply). False: it has to wait.
-    bint (*beside)(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
+    bint (*while_paused)(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
     # The ticket of a blocked request that may now succeed or has timed out; 0 if none. The host evaluates it again or
     # forgets it.
     uint64_t (*woken)(void* self, int64_t now_ms) noexcept nogil
@@ -69,7 +69,7 @@ cdef struct Evaluation:
     void (*refused)(void* self) noexcept nogil
     # Evaluates the removal of some expired keys. True: there are more.
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
-    # The instant at which `collect` has something to do next; INT64_MAX: never, as things stand.
+    # The instant at which `collect` has something to do next; INT64_MAX: nothing is scheduled.
     int64_t (*due_ms)(const void* self) noexcept nogil
     # On any member, in any role: frees some of what is no longer needed. True: there is more.
     bint (*tidy)(void* self) noexcept nogil

@@ -1,7 +1,8 @@
-// The fence of a lease read: after it says yes, data read by the same thread is at or past a legal point of the group's
+// The fence of a lease read: once it succeeds, data read by the same thread is at or past a legal point of the group's
 // history. Any thread, no lock, no call into Python. One check serves one call: never keep its answer for a later call.
 //
-// A `FenceHandle` ties the two words of one member together, counted, for callers that keep a fence across threads.
+// A `FenceHandle` ties the two words of one member together, with a reference count, for callers that keep a fence
+// across threads.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -13,8 +14,8 @@
 
 namespace tenure {
 
-// The applied index under a valid lease, or -1: the caller then confirms with a quorum. The order is the rule: the word,
-// the clock, the comparison, and only then `applied`, so that index and lease are of one leadership.
+// The applied index under a valid lease, or -1: the caller then confirms with a quorum. The order matters: the word,
+// the clock, the comparison, and only then `applied`, so that index and lease belong to the same leadership.
 inline int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept {
     const uint64_t word = lease_load(lease);         // acquire (inside): the loads below stay below
     const int64_t now_ns = clock_now_ns();

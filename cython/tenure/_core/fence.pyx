@@ -47,7 +47,7 @@ cdef class FencedRead:
     def __cinit__(self, Fence fence not None, fall_back not None):
         """
         Args:
-            fall_back: called with `timeout=` when the lease does not cover the instant; its answer is the answer.
+            fall_back: called with `timeout=` when the lease does not cover the instant; its result is returned.
         """
         self.fence = fence
         self.fall_back = fall_back
@@ -67,7 +67,7 @@ def _set_clock_source(int clock_id) -> None:
 
 @cython.final
 cdef class ClosableFence:
-    """A fence that one user can close for itself, while the member and its other users go on."""
+    """A fence that one user can close for itself, while the member and its other users continue."""
 
     def __cinit__(self, Fence fence not None):
         self.fence = fence

@@ -10,10 +10,10 @@
 // the value it replaces, and no thread replaces zero. A generation recurs after 2^24 - 1 invalidations; a completion would have
 // to sleep through exactly that many of them to be mistaken for a current one.
 //
-// The memory is counted and outlives the last reader. All living words stand in a registry, through which a forked child
-// closes its copies before fork() returns there: a child is not the member whose promises back the lease. The registry
-// belongs to the extension module in which the word was made, and a word remembers its registry, so any module may drop
-// the last reference. This file never reads a clock.
+// The memory is reference-counted and outlives the last reader. All live words are in a registry, through which a
+// forked child closes its copies before fork() returns there: a child is not the member whose promises back the lease.
+// The registry belongs to the extension module in which the word was made, and a word remembers its registry, so any
+// module may drop the last reference. This file never reads a clock.
 #pragma once
 #include <pthread.h>
 
@@ -141,13 +141,13 @@ inline bool lease_valid(LeaseWord* lease, int64_t now_ns) noexcept { return leas
 // Sampled before the operation that will prove the quorum; 0 once closed.
 inline uint32_t lease_generation(LeaseWord* lease) noexcept { return lease_generation_of(lease_load(lease)); }
 
-// The end of the lease as it stands, rounded; 0 = no lease.
+// The lease's current expiry, rounded; 0 = no lease.
 inline int64_t lease_expiry_ns(LeaseWord* lease) noexcept {
     return static_cast<int64_t>(lease_expiry_of(lease_load(lease)) << LEASE_UNIT_SHIFT);
 }
 
 // True when this call moved the end to `until_ns` (rounded down). False, and nothing changed, when the generation is no
-// longer `generation`, when the word is closed, or when an end at least as late already stands.
+// longer `generation`, when the word is closed, or when the current end is at least as late.
 inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation) noexcept {
     const uint64_t expiry = lease_expiry_units(until_ns);
     if (generation == 0) return false;  // the closed word's generation: nothing can be proved under it
@@ -162,7 +162,7 @@ inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation
     return false;
 }
 
-// The next generation without a lease, whatever stands; a closed word stays closed.
+// Starts the next generation, without a lease. A closed word stays closed.
 inline void lease_invalidate(LeaseWord* lease) noexcept {
     // relaxed: only a guess, as in lease_extend
     uint64_t seen = lease->word.load(std::memory_order_relaxed);

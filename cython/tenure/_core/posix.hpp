@@ -1,5 +1,5 @@
-// What Cython cannot say about POSIX and Linux: futex calls, the processor's pause, and the start of a thread with every
-// signal blocked. Nothing here keeps state.
+// The POSIX and Linux calls that Cython cannot express: futex calls, the processor's pause, and the start of a thread
+// with every signal blocked. Nothing here keeps state.
 #pragma once
 #include <errno.h>
 #include <limits.h>
@@ -83,7 +83,7 @@ inline int thread_start(pthread_t* thread, const char* name, size_t stack_bytes,
         size_t n = 0;
         for (; n < sizeof(cut) - 1 && name[n] != 0; n++) cut[n] = name[n];
         cut[n] = 0;
-        pthread_setname_np(*thread, cut);  // a name is a courtesy: failure is of no consequence
+        pthread_setname_np(*thread, cut);  // the name only helps debugging, so a failure is ignored
     }
     return result;
 }

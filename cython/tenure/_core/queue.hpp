@@ -8,7 +8,7 @@
 namespace tenure {
 
 struct QueueCell {
-    std::atomic<uint64_t> turn;   // position p: free for the push of position p; p + 1: filled by it
+    std::atomic<uint64_t> turn;   // position p: free for the push at position p; p + 1: filled by it
     void* item;
 };
 

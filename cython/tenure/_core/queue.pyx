@@ -3,7 +3,8 @@
 A producer claims a position by moving `tail` with one compare-and-swap, writes the item into the position's cell, and hands
 the cell over by advancing its turn. The consumer takes cells in order while their turn says filled, and returns each to
 the producers of the next lap. A producer that stops between claim and hand-over delays those behind it, but corrupts
-nothing; the queue never allocates, and never waits. Full is an answer, not a wait: backpressure is the caller's decision.
+nothing; the queue never allocates, and never waits. A push to a full queue fails at once: backpressure is the caller's
+decision.
 
 Order: items of one producer come out in the order of their pushes; a push that returned before another began comes first.
 """
@@ -96,7 +97,7 @@ cdef size_t queue_capacity(Queue* queue) noexcept nogil:
 
 @cython.final
 cdef class PointerQueue:
-    """The queue with numbers for pointers: an edge for tests. Any thread may push; one thread pops."""
+    """A queue of numbers instead of pointers, for tests. Any thread may push; one thread pops."""
 
     def __cinit__(self, uint64_t capacity):
         self.queue = queue_allocate()

@@ -9,11 +9,11 @@ cdef enum:
 
 cdef struct Sha256:
     uint32_t words[8]
-    uint64_t size                       # bytes that were added
-    uint8_t rest[64]                    # those of them that fill no block yet
+    uint64_t size                       # the number of bytes added
+    uint8_t rest[64]                    # the bytes that do not fill a block yet
 
 cdef struct HmacKey:
-    Sha256 inner                        # a copy of it takes the text
+    Sha256 inner                        # copied for each message
     Sha256 outer
 
 cdef void sha256_begin(Sha256* hash) noexcept nogil

@@ -7,7 +7,7 @@
 namespace tenure {
 
 struct Wakeup {
-    alignas(64) std::atomic<uint32_t> state;   // 0 = nothing to tell, 1 = told, 2 = the waiter is asleep
+    alignas(64) std::atomic<uint32_t> state;   // 0 = idle, 1 = notified, 2 = the waiter is asleep
 };
 
 struct LoopWakeup {

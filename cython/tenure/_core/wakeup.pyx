@@ -28,7 +28,7 @@ cdef void wakeup_notify(Wakeup* wakeup) noexcept nogil:
 cdef bint wakeup_wait(Wakeup* wakeup, int64_t deadline_ns) noexcept nogil:
     cdef uint32_t seen = QUIET
     cdef bint timed_out = False
-    # acquire: pairs with the notifier's release, on success (asleep) and on failure (told)
+    # acquire: pairs with the notifier's release, on success (asleep) and on failure (notified)
     if not wakeup.state.compare_exchange_strong(seen, ASLEEP, memory_order_acquire):
         # acquire: the notification is taken, with everything that came before it
         return wakeup.state.exchange(QUIET, memory_order_acquire) == TOLD
@@ -77,7 +77,7 @@ cdef bint loop_wakeup_notify(LoopWakeup* wakeup) noexcept nogil:
     # acq_rel: orders the notifier's work before the loop's next check; of several notifiers only the first writes
     if wakeup.armed.exchange(0, memory_order_acq_rel) == 0:
         return False
-    # a full counter (EAGAIN) is readable, and that is all that is wanted
+    # a full counter (EAGAIN) is already readable, which is all that is needed
     while write(wakeup.descriptor, &one, sizeof(one)) < 0 and errno == EINTR:
         pass
     return True

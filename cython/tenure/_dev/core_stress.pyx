@@ -39,7 +39,7 @@ cdef extern from *:
 
     // What a thread finds out about itself: whether every blockable signal is blocked, its name, its stack.
     struct ThreadFacts { int unblocked; char name[16]; size_t stack_bytes; };
-    static void* thread_look_around(void* argument) noexcept {
+    static void* inspect_thread(void* argument) noexcept {
         auto* facts = static_cast<ThreadFacts*>(argument);
         sigset_t mask;
         pthread_sigmask(SIG_SETMASK, nullptr, &mask);
@@ -69,7 +69,7 @@ cdef extern from *:
         LoopWakeup loop
     Wakeups* wakeups_new() noexcept
     void wakeups_delete(Wakeups* wakeups) noexcept
-    void* thread_look_around(void* argument) noexcept nogil
+    void* inspect_thread(void* argument) noexcept nogil
     uint64_t lease_snapshot(LeaseWord* lease) noexcept nogil
     int sched_yield() noexcept nogil
 
@@ -79,7 +79,7 @@ cdef uint64_t EXPIRY_MASK = (<uint64_t> 1 << 40) - 1
 
 @cython.final
 cdef class LeaseStorm:
-    """One lease under fire: one thread invalidates, some extend, some read. Every method returns the violations it saw."""
+    """Stresses one lease: one thread invalidates, some extend, some read. Every method returns the violations it saw."""
 
     cdef Lease lease
     cdef atomic[uint64_t] oldest_legal                    # every generation below it was withdrawn before it was stored
@@ -124,7 +124,7 @@ cdef class LeaseStorm:
                 generation = lease_generation(word)
                 if lease_extend(word, until, generation):
                     seen = lease_snapshot(word)
-                    # it still stands, or a later end, or a later generation
+                    # the extension is still in place, or was followed by a later end or generation
                     if <uint32_t> (seen >> 40) == generation and <int64_t> ((seen & EXPIRY_MASK) << 20) < until:
                         bad += 1
         return bad
@@ -137,7 +137,8 @@ cdef class LeaseStorm:
         with nogil:
             for _i in range(count):
                 seen = lease_snapshot(word)
-                if seen < last:                           # the generation is in front: one comparison says both
+                # The generation is in the high bits, so one comparison checks both.
+                if seen < last:
                     bad += 1
                 last = seen
                 # relaxed: the acquire of the word made the extender's step of the counter visible
@@ -251,12 +252,12 @@ def watch_index(AppliedIndex applied not None, int64_t last) -> int:
 
 
 def native_thread_facts(bytes name not None, size_t stack_bytes) -> dict[str, object]:
-    """Start a native thread, join it, and tell what it found: unblocked signals, its name, its stack."""
+    """Start a native thread, join it, and report what it found: unblocked signals, its name, its stack."""
     cdef ThreadFacts facts
     cdef pthread_t thread
     cdef const char* c_name = name
     memset(&facts, 0, sizeof(facts))
-    cdef int result = thread_start(&thread, c_name, stack_bytes, thread_look_around, &facts)
+    cdef int result = thread_start(&thread, c_name, stack_bytes, inspect_thread, &facts)
     if result != 0:
         raise OSError(result, "the thread did not start")
     with nogil:

@@ -23,7 +23,7 @@ cdef struct Inbox:
     Vec[Received] received
     Vec[uint64_t] unreachable
     Vec[Introduction] introductions
-    Blob* greeting              # to every peer that is reached; null: none
+    Blob* greeting              # sent to every peer on connecting; null: none
     int64_t deliver_pause_ns    # each delivery takes that long
     bint close_on_deliver
     bint failed                 # no memory

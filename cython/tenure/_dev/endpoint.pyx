@@ -16,13 +16,13 @@ from tenure._net import handshake, transport
 from tenure._net.handshake cimport PROTOCOL_VERSION_MAX
 from tenure._net.message_codec cimport CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode
 from tenure._net.resolver cimport NAME_BYTES
-from tenure._net.route cimport ROUTE_PLACES, Destination, Route
+from tenure._net.route cimport ROUTE_DESTINATIONS, Destination, Route
 from tenure._net.tls cimport SecureContext
 from tenure._net.transport cimport (
     PeerStatistics, Transport, TransportCallbacks, TransportConfig, TransportStatistics, transport_add_peer, transport_close,
     transport_flush, transport_on_event, transport_open, transport_port, transport_remove_peer, transport_send,
-    transport_route, transport_send_data, transport_set_handshake_timeout, transport_set_identity, transport_set_peer_places,
-    transport_set_tls, transport_statistics, transport_tick, transport_totals,
+    transport_route, transport_send_data, transport_set_handshake_timeout, transport_set_identity,
+    transport_set_peer_destinations, transport_set_tls, transport_statistics, transport_tick, transport_totals,
 )
 from tenure._net.route import TROUBLES
 from tenure._dev.raft.node cimport Message
@@ -132,7 +132,7 @@ cdef tuple written_destination(const Destination* place):
 
 @cython.final
 cdef class Endpoint:
-    """A host's network on its own. `pump` makes everything happen; nothing does in between."""
+    """A host's network layer by itself. It only makes progress during `pump`."""
 
     def __cinit__(self, uint64_t id, *, bytes cluster_id not None, uint64_t start_counter=1, nonce=None,
                   str address="127.0.0.1", uint16_t port=0, uint64_t max_frame_bytes=16 << 20,
@@ -211,28 +211,28 @@ cdef class Endpoint:
         if error:
             raise OSError(error, os.strerror(error))
 
-    def set_peer_places(self, uint64_t id, *places) -> None:
-        """The peer may be found at these places now: (host, port), in order."""
-        cdef Destination known[ROUTE_PLACES]
+    def set_peer_destinations(self, uint64_t id, *destinations) -> None:
+        """Set the addresses to try for the peer: (host, port), in order."""
+        cdef Destination known[ROUTE_DESTINATIONS]
         cdef uint32_t count = 0
         cdef int error
-        for host, port in places[:ROUTE_PLACES]:
+        for host, port in destinations[:ROUTE_DESTINATIONS]:
             fill_destination(&known[count], host, port)
             count += 1
-        error = transport_set_peer_places(self.opened(), id, known, count)
+        error = transport_set_peer_destinations(self.opened(), id, known, count)
         if error:
             raise OSError(error, os.strerror(error))
 
     def whereabouts(self, uint64_t id) -> dict:
-        """Where a peer was met last, and why each of its places was of no use."""
+        """The address at which a peer was last reached, and why each of its addresses failed."""
         cdef const Route* route = transport_route(self.opened(), id)
-        cdef list places = []
+        cdef list destinations = []
         cdef uint32_t i
         if route == NULL:
             raise KeyError(id)
         for i in range(route.count):
-            places.append((*written_destination(&route.places[i].at), TROUBLES.get(route.places[i].trouble)))
-        return {"met": written_destination(&route.met), "places": places}
+            destinations.append((*written_destination(&route.destinations[i].at), TROUBLES.get(route.destinations[i].trouble)))
+        return {"met": written_destination(&route.met), "places": destinations}
 
     def remove_peer(self, uint64_t id) -> None:
         """Close its connections and forget it."""
@@ -241,7 +241,7 @@ cdef class Endpoint:
             raise OSError(error, os.strerror(error))
 
     def set_identity(self, uint64_t id, uint64_t start_counter) -> None:
-        """Go on as another start of this host, or as another member; peers are greeted anew."""
+        """Continue as another start of this host, or as another member. Peers are greeted again."""
         transport_set_identity(self.opened(), id, start_counter)
         self.id = id
 
@@ -250,7 +250,7 @@ cdef class Endpoint:
         transport_set_handshake_timeout(self.opened(), timeout_ns)
 
     def set_tls(self, SecureContext tls not None) -> None:
-        """Other secrets or certificates."""
+        """Replace the secrets or certificates."""
         transport_set_tls(self.opened(), tls.c)
 
     def send(self, Message message not None, uint32_t group=0) -> bool:
@@ -351,7 +351,7 @@ cdef class Endpoint:
 
 
 def encode_message(Message message not None, uint16_t version=PROTOCOL_VERSION_MAX) -> bytes:
-    """A message as it stands in a frame of that version of the protocol."""
+    """Encode a message as the payload of a frame of that protocol version."""
     cdef uint64_t count = message_bytes(&message.c, version)
     cdef bytes encoded = bytes(count) if count else b""     # a fresh object, not shared yet
     cdef char* end = message_encode(&message.c, version, <char*>encoded)
@@ -361,7 +361,7 @@ def encode_message(Message message not None, uint16_t version=PROTOCOL_VERSION_M
 
 
 def decode_message(bytes data not None, uint16_t version=PROTOCOL_VERSION_MAX) -> Message | None:
-    """The message, or None when the bytes are no message's encoding."""
+    """The message, or None if the bytes are not a valid encoding."""
     cdef CMessage c
     # a copy of exactly this size, so that a sanitizer sees a step beyond it
     cdef size_t size = <size_t>len(data)

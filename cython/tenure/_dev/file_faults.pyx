@@ -12,9 +12,9 @@ a list of items, separated by commas:
 
 **Power loss.** With `hold_unsynced` nothing reaches the kernel that was not asked to be durable: written bytes,
 truncations and preallocations wait in this process's memory for a successful sync of their file, and names (creations,
-renames, deletions) for that of their directory. Reading sees them, of course. Killing the process by SIGKILL therefore loses
-what a loss of power would lose at worst; `lose_power` does the same to a process that lives on. A sync that fails drops
-what it should have made durable, as kernels do.
+renames, deletions) for that of their directory. Reads still see them. Killing the process by SIGKILL therefore loses
+what a loss of power would lose at worst; `lose_power` does the same to a process that keeps running. A sync that fails
+drops what it should have made durable, as kernels do.
 
 Any thread; one mutex guards everything and is not held while a sync stalls.
 """
@@ -121,7 +121,7 @@ cdef struct HeldChange:
 cdef struct HeldFile:
     unsigned long long device
     unsigned long long inode
-    int fd                      # of our own, so that the inode stays
+    int fd                      # a duplicate, which keeps the inode alive
     uint64_t size
     Vec[HeldChange] changes
 
@@ -136,7 +136,7 @@ cdef bint holding = False
 cdef size_t short_write = 0
 cdef uint64_t stall_at = 0
 cdef bint stall_onwards = False
-cdef int64_t stall_ns = 0       # negative: until told
+cdef int64_t stall_ns = 0       # negative: until `let_syncs_go`
 cdef atomic[int32_t] told
 cdef Vec[HeldFile] files
 cdef Vec[HeldName] names
@@ -194,7 +194,7 @@ cdef void forget(HeldFile* file) noexcept nogil:
 
 
 cdef int carry_out(HeldFile* file) noexcept nogil:
-    """Do to the kernel's file what was held, in order. 0 or an errno."""
+    """Apply the held operations to the real file, in order. 0 or an errno."""
     cdef size_t i
     cdef uint64_t done
     cdef ssize_t count

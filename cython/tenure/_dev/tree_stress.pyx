@@ -1,6 +1,6 @@
 """One database's tree with its versions as a Python object, and loops at full speed: for tests and benchmarks.
 
-One thread changes a `VersionedMap`; `find_ns` and `watch_rounds` may run concurrently on others.
+One thread changes a `VersionedMap`; `watch_rounds` may run concurrently on others.
 """
 
 cimport cython
@@ -55,7 +55,7 @@ cdef object value_of(const Item* item):
 
 
 cdef uint32_t number_in(const Item* item) noexcept nogil:
-    """What stands in all of a value; 0 without an item, or when the value is torn."""
+    """The number that fills a value; 0 without an item, or if the value is torn."""
     cdef uint32_t number, other
     cdef uint32_t at
     if item == NULL:
@@ -118,24 +118,24 @@ cdef class NumberQueue:
         self.queue.release()
 
     def push(self, uint64_t number) -> None:
-        """Behind the others."""
+        """Append a number."""
         if not self.queue.push(number):
             raise MemoryError("no memory for a queue")
 
     def reserve(self, uint64_t count) -> None:
-        """Room for so many more."""
+        """Reserve room for `count` more numbers."""
         if not self.queue.reserve(count):
             raise MemoryError("no memory for a queue")
 
     def drop_first(self) -> int:
-        """The number that was there."""
+        """Remove and return the first number."""
         self.check(self.queue.first)
         number = self.queue[self.queue.first]
         self.queue.drop_first()
         return number
 
     def drop_last(self) -> int:
-        """The number that was there."""
+        """Remove and return the last number."""
         self.check(self.queue.first)
         number = self.queue[self.queue.end - 1]
         self.queue.drop_last()
@@ -244,12 +244,12 @@ cdef class VersionedMap:
         self.versions.head.databases[0].keys = 0
 
     def get(self, bytes key not None) -> bytes | None:
-        """Of the head."""
+        """Read a key from the head."""
         cdef Item* item = tree_find(self.space.base, self.versions.head.databases[0].keys, key_of(key))
         return None if item == NULL else value_of(item)
 
     def items(self) -> list:
-        """Of the head, in order."""
+        """The head's items, in order."""
         return self.items_of(self.versions.head.databases[0].keys)
 
     def committed(self) -> list:
@@ -291,7 +291,7 @@ cdef class VersionedMap:
         return fault
 
     def save(self) -> None:
-        """`undo` comes back to here. May be nested."""
+        """Set a savepoint for `undo`. May be nested."""
         cdef Savepoint savepoint
         versions_save(self.versions, &savepoint)
         self.savepoints.append((<char*>&savepoint)[:sizeof(Savepoint)])
@@ -304,7 +304,7 @@ cdef class VersionedMap:
         versions_return(self.versions, &savepoint)
 
     def seal(self, uint64_t index) -> None:
-        """The head stands behind this entry."""
+        """Record that the head is the state after this entry."""
         self.savepoints.clear()
         if not versions_seal(self.versions, index):
             raise MemoryError("no memory to seal")
@@ -314,7 +314,7 @@ cdef class VersionedMap:
         return versions_commit(self.versions, index)
 
     def forget(self, uint64_t index) -> None:
-        """Everything behind that entry."""
+        """Discard everything after that entry."""
         self.savepoints.clear()
         versions_forget(self.versions, index)
 
@@ -438,22 +438,3 @@ cdef class VersionedMap:
             versions_seal(self.versions, index)
             versions_commit(self.versions, index)
         return clock_monotonic_ns() - begun
-
-    def find_ns(self, uint64_t count, uint64_t first, uint64_t keys, uint64_t scatter=0x9E3779B97F4A7C15ULL) -> tuple:
-        """Look `count` keys up, each under a pin of its own: (how many were there, nanoseconds)."""
-        cdef uint64_t i, found = 0
-        cdef uint64_t[2] name
-        cdef int32_t slot
-        cdef const Root* root
-        cdef Key key
-        cdef int64_t begun = clock_monotonic_ns()
-        key.bytes = <const char*>name
-        key.size = 16
-        with nogil:
-            for i in range(count):
-                name[0] = ((first + i) * 0xD1B54A32D192ED03ULL >> 11) % keys * scatter
-                name[1] = name[0] * 31
-                root = versions_pin(self.versions, &slot)
-                found += tree_find(self.space.base, root.databases[0].keys, key) != NULL
-                versions_unpin(self.versions, slot)
-        return found, clock_monotonic_ns() - begun

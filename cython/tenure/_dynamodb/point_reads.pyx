@@ -4,7 +4,7 @@ Most reads ask for one whole item by its key, in an ordinary request that arrive
 For anything unusual, invalid or blocking, the result is None and the general path in Python takes over. Clients cannot
 tell the difference:
 
-    answer(request) is None  or  answer(request) == what the general path answers, but for the request's id
+    answer(request) is None  or  answer(request) == what the general path answers, except for the request's id
 """
 
 cimport cython
@@ -27,7 +27,7 @@ cdef enum:
     LONGEST = 1 << 16           # bytes of a request
     MOST_TABLES = 1024          # whose layouts are kept
     RECORD_HEADER = 5           # before an item's JSON
-    NAMED_DIGITS = 36           # of a request's id: the same for all of a server; 16 more count
+    NAMED_DIGITS = 36           # the constant part of a request id; 16 counting digits follow
     MOST_HEAD = 512             # of an answer
     MOST_HEADERS = 32           # of a request
 
@@ -39,14 +39,14 @@ cdef struct Attribute:
 cdef struct Request:
     const char* at              # what is not read yet
     const char* end
-    Py_ssize_t length           # of the body, as the head says; -1: it has not
+    Py_ssize_t length           # the declared body length; -1: not declared
     bint gets_item
     Header headers[MOST_HEADERS]
     int header_count
     Text table
     Attribute key[2]
     int attributes
-    int consistent              # -1: not said
+    int consistent              # -1: not given
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
@@ -127,7 +127,7 @@ cdef inline void skip_space(Request* r) noexcept nogil:
 
 
 cdef inline bint takes_sign(Request* r, const char* sign) noexcept nogil:
-    """One of JSON's, with the space around it."""
+    """Consume one JSON punctuation character and the space around it."""
     skip_space(r)
     if not takes(r, sign):
         return False
@@ -188,7 +188,7 @@ cdef bint read_body(Request* r) noexcept nogil:
 
 @cython.final
 cdef class Layout:
-    """Where a table's items lie: what their places begin with, and their key's attributes, the partition's first."""
+    """A table's key layout: the prefix of its store keys, and its key attributes, the partition key first."""
     cdef bytes prefix
     cdef tuple names            # of bytes
     cdef tuple kinds            # b"S", b"N" or b"B"
@@ -205,16 +205,16 @@ cdef class Layout:
 cdef class PointReads:
     """Answers over one space, for one event loop.
 
-    `instant(consistent)` gives a reader of the state, or None where it must be waited for. `layout` makes a `Layout` of the
-    record that stands under `tables` and a table's name. `number` encodes a key that is a number, or is None where it is none.
-    With `signatures`, a request that they do not accept goes the general way.
+    `instant(consistent)` gives a reader of the state, or None where it must be waited for. `layout` makes a `Layout` of
+    the record stored under `tables` and a table's name. `number` encodes a key that is a number, or returns None if it
+    is invalid. With `signatures`, a request that they do not accept takes the general path.
     """
     cdef object instant, layout, number
     cdef bytes tables, name
     cdef dict layouts           # by the record
     cdef Signatures signatures
     cdef uint64_t answers
-    cdef time_t second          # that `date` is of
+    cdef time_t second          # the second that `date` was formatted for
     cdef bytes date
 
     def __init__(self, instant not None, bytes tables not None, layout not None, number not None, Signatures signatures=None):

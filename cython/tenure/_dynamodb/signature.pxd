@@ -26,9 +26,9 @@ cdef class Signer:
 cdef class Signatures:
     cdef object verifier, signer, signed_at
     cdef double most_skew_s
-    cdef dict signers           # by what stands before the signature in the Authorization header
+    cdef dict signers           # by the text before the signature in the Authorization header
     cdef dict instants          # by what X-Amz-Date says
     cdef Signer signer_of(self, bytes claim)
     cdef double instant_of(self, bytes moment) except? -1
-    # Of a POST to "/" without a query. False: no, or only the general way can tell.
+    # Checks a POST to "/" without a query. False: invalid, or only the general path can tell.
     cdef bint accept(self, const Header* headers, int count, Text body) except -1

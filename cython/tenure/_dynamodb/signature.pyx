@@ -1,11 +1,11 @@
 """`Signatures`: a fast check of Signature Version 4 for common requests, using cached signing keys.
 
 It accepts no request that the general path, `tenure.adapters.dynamodb.signature`, refuses. Where it does not accept one,
-the general path decides and words the refusal; so every odd form of a header may be left to it.
+the general path decides, and writes the error; so every odd form of a header may be left to it.
 
-What belongs to an access key, a day, a region and a service is derived once; so is the time that a second's name means. Only
-what came with a right signature is kept, so strangers can neither fill these caches nor clear them. Each request asks the
-verifier for the key's secret anew: one that was removed or changed counts no more from that instant on.
+What belongs to an access key, a day, a region and a service is derived once; so is the Unix time of each timestamp.
+Only what came with a right signature is kept, so strangers can neither fill these caches nor clear them. Each request
+asks the verifier for the key's secret again, so a removed or changed secret stops working at once.
 """
 
 cimport cython
@@ -37,7 +37,7 @@ cdef bint says(Text text, const char* word) noexcept nogil:
 
 
 cdef const Text* only(const Header* headers, int count, const char* name) noexcept nogil:
-    """What the one header of that name says; null when there is none, or a second."""
+    """The value of the header with that name; null if it is missing or repeated."""
     cdef const Text* found = NULL
     cdef int i
     for i in range(count):
@@ -53,7 +53,7 @@ cdef inline void add(Sha256* hash, bytes text) noexcept:
 
 
 cdef bint add_headers(Sha256* hash, tuple names, const Header* headers, int count) except -1:
-    """As they are signed. False: one is missing, is there twice, or has blanks that signing leaves out."""
+    """Format the signed headers. False if one is missing, repeated, or has whitespace that signing removes."""
     cdef const Text* value
     cdef bytes name
     for name in names:
@@ -77,7 +77,7 @@ cdef int keep(dict kept, bytes name, what) except -1:
 
 @cython.final
 cdef class Signer:
-    """An access key, with the rest of what its requests say of themselves before the signature."""
+    """An access key, with the part of the Authorization header that precedes the signature."""
 
     def __init__(self, key not None, secret not None, bytes day not None, bytes scope not None, tuple names not None,
                  bytes derived not None):

@@ -14,8 +14,8 @@ from tenure._raft.state cimport Raft
 # The initial state is all zeros. Times are CLOCK_MONOTONIC.
 cdef struct DiskLag:
     int64_t checked_ns           # the last check
-    int64_t behind_ns           # since when a majority without this disk has more than it; 0 = none has
+    int64_t behind_ns           # since when a majority without this disk has been ahead of it; 0 = it is not
     int64_t lost_ns             # the accumulated lag
 
-# At every tick. The voter that should lead instead; 0: this one may go on.
+# Call at every tick. Returns the voter that should lead instead, or 0.
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil

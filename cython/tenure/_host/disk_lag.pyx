@@ -6,8 +6,8 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER
 
 cdef enum:
-    TOLERATED_NS = 100000000    # disks differ by so much at times
-    HAND_OVER_NS = 3000000000   # so much time was lost: more than an election costs
+    TOLERATED_NS = 100000000    # normal variation between disks
+    HAND_OVER_NS = 3000000000   # this much lost time costs more than an election
     FADES = 8                   # the lag decays this many times more slowly than it grows
     LONGEST_GAP_NS = 500000000 # longer gaps mean a paused process, not a slow disk
 
@@ -51,5 +51,5 @@ cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_
     lag.lost_ns += passed_ns
     if lag.lost_ns < HAND_OVER_NS:
         return 0
-    lag.lost_ns = 0             # should the hand-over fail, it is tried again after as long
+    lag.lost_ns = 0             # if the hand-over fails, the lag must build up again first
     return successor

@@ -32,7 +32,7 @@ cdef struct HashesHead:
     uint32_t version
     uint32_t group
     uint64_t term
-    uint64_t count              # of StateHash behind this, by index
+    uint64_t count              # the number of StateHash records that follow, sorted by index
 
 
 cdef inline StateHash* kept_at(Member* m, uint64_t number) noexcept nogil:
@@ -96,7 +96,7 @@ cdef bint divergence_agrees(Member* m, uint64_t peer, const char* bytes, uint32_
         return True
     oldest = number - min(number, <uint64_t>HASHES_KEPT)
     i = head.count
-    while i > 0 and number > oldest:   # both stand in the order of their indexes: from the last backwards
+    while i > 0 and number > oldest:   # both are sorted by index; compare from the end
         memcpy(&told, bytes + sizeof(head) + (i - 1) * sizeof(told), sizeof(told))
         own = kept_at(m, number - 1)
         if own.index > told.index:

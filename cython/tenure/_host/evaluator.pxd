@@ -22,7 +22,7 @@ cdef struct Evaluated:
 
 cdef struct Batch:
     # What was evaluated between two entries, and is answered as one.
-    Completion completion       # first: of the entry, or of a ReadIndex
+    Completion completion       # must be first; completes the entry, or a ReadIndex
     Evaluator* evaluator
     uint64_t term
     uint64_t seen               # must be applied before answering; for a batch with an entry, that entry
@@ -71,7 +71,7 @@ cdef int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil
 # After apply. True: something is left to do at once.
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted next; INT64_MAX: none as things stand.
+# The instant of CLOCK_MONOTONIC at which a tick is wanted next; INT64_MAX: none is needed now.
 cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil
 # Whether any accepted request, other than a blocked one, has no outcome yet.
 cdef bint evaluator_busy(const Evaluator* e) noexcept nogil

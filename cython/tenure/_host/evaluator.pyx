@@ -58,7 +58,7 @@ cdef enum:
     COLLECT_EVERY_NS = 100000000
     CHECK_EVERY_NS = 50000000
     PASS_NS = 1000000
-    GATHER_NS = 1000000             # no more than a round to a quorum nearby takes under load
+    GATHER_NS = 1000000             # about one round trip to a nearby quorum under load
     ASIDE_EVERY_NS = 20000000
     DATE_EVERY_NS = 1000000000
     MS = 1000000                    # nanoseconds
@@ -185,7 +185,7 @@ cdef Batch* open_batch(Evaluator* e) noexcept nogil:
 
 
 cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """What has been evaluated since the last entry goes into the log, if it changed anything."""
+    """Append what was evaluated since the last entry to the log, if it changed anything."""
     cdef Batch* b = open_batch(e)
     cdef bint failed = b == NULL
     cdef Blob* entry = NULL
@@ -287,7 +287,7 @@ cdef void stop_evaluating(Evaluator* e, int32_t code) noexcept nogil:
     waiting.release()
 
 
-cdef void look_at_time(Evaluator* e, int64_t now_ns) noexcept nogil:
+cdef void check_clock(Evaluator* e, int64_t now_ns) noexcept nogil:
     e.now_ms = max(e.now_ms, raft_time_ns(e.member.raft, now_ns) // MS)
 
 
@@ -297,7 +297,7 @@ cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
     e.machine.instants(e.member.machine.self, &time_ms, &offset_ms)
     raft_begin_time(e.member.raft, offset_ms * MS, time_ms * MS, now_ns)
     e.now_ms = time_ms
-    look_at_time(e, now_ns)
+    check_clock(e, now_ns)
 
 
 cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
@@ -432,7 +432,7 @@ cdef bint answer_during_pause(Evaluator* e, const Request* r) noexcept nogil:
     """Try to answer a request while another is paused. True: it took ownership of the request."""
     cdef Blob* answer
     e.aside.clear()
-    if not e.machine.beside(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
+    if not e.machine.while_paused(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
         return False
     answer = blob_new(e.aside.data, <uint32_t>e.aside.size)
     blob_release(r.request)
@@ -494,7 +494,7 @@ cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size
     cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
     cdef Request r
     cdef size_t i
-    look_at_time(e, now_ns)
+    check_clock(e, now_ns)
     if leads and e.held.size == 0 and e.paused.request == NULL:
         begin_gathering(e, requests, count, deadline_ns - PASS_NS)
     for i in range(count):
@@ -540,7 +540,7 @@ cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
             refuse_request(e, &r, code)
         blob_release(r.request)
         serve_woken(e, now_ns)
-    look_at_time(e, now_ns)
+    check_clock(e, now_ns)
     while e.held_from != e.held.size and e.paused.request == NULL and not time_is_up(deadline_ns, count):
         r = e.held.data[e.held_from]
         e.held_from += 1
@@ -576,7 +576,7 @@ cdef void evaluator_end(Evaluator* e) noexcept nogil:
     cdef size_t i
     stop_evaluating(e, code)
     refuse_held(e, code)
-    for i in range(e.followed.size):        # ... whose entry has no fate here
+    for i in range(e.followed.size):        # their entry has no outcome here
         batch_answer(e.followed.data[i], OUTCOME_UNKNOWN, 0)
     e.followed.clear()
 
@@ -587,7 +587,7 @@ cdef bint evaluator_busy(const Evaluator* e) noexcept nogil:
 
 # --------------------------------------------------------------------------------------------------------------- ticks
 
-cdef void drop_those_who_left(Evaluator* e) noexcept nogil:
+cdef void drop_abandoned(Evaluator* e) noexcept nogil:
     cdef size_t i = 0, kept = 0
     cdef Request r
     while i < e.waiting.size:
@@ -618,10 +618,10 @@ cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noe
         return
     if e.waiting.size and monotonic_ns >= e.check_at_ns:
         e.check_at_ns = monotonic_ns + CHECK_EVERY_NS
-        drop_those_who_left(e)
+        drop_abandoned(e)
     if e.paused.request != NULL:
         return
-    look_at_time(e, now_ns)
+    check_clock(e, now_ns)
     if monotonic_ns >= e.collect_at_ns and not e.machine.collect(e.member.machine.self, e.now_ms):
         e.collect_at_ns = monotonic_ns + COLLECT_EVERY_NS
     follow_date(e, now_ns, monotonic_ns)

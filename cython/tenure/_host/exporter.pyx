@@ -65,7 +65,7 @@ cdef struct Attachment:
     SlotPage* page
     Vec[Hold*] holds            # by cell; null: the cell is free
     uint64_t cells_changes      # when `holds` was last brought up to date
-    uint64_t stalled            # its oldest pin at the last look, if that state was replaced; else NO_VERSION
+    uint64_t stalled            # its oldest pin at the last check, if that state was replaced; else NO_VERSION
     int64_t stalled_ns          # when that pin was first seen
     uint64_t stalled_bytes      # ... and what the store used then
 
@@ -90,7 +90,7 @@ cdef struct Export:
 # ---------------------------------------------------------------------------------------------------------- attachments
 
 cdef Attachment* attachments(Export* x) noexcept nogil:
-    """The first of all. seq_cst: a process that is missed here pins later, and finds what was published before."""
+    """The head of the list. seq_cst: a process that is missed here pins later, and sees what was published before."""
     cdef Attachment* arrived
     cdef Attachment* last
     if x.arrivals.load(memory_order_seq_cst) != NULL:
@@ -120,7 +120,7 @@ cdef void detach(Export* x, Attachment** link) noexcept nogil:
 
 
 cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
-    """All that are on replaced states: the threads of a stopped process would otherwise each get their own allowance."""
+    """Revoke all pins on replaced states. Otherwise each thread of a stopped process would get its own allowance."""
     cdef uint64_t version
     cdef int i
     for i in range(READERS):
@@ -183,7 +183,7 @@ cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
     cdef Versions* v = x.store.versions
     cdef Attachment* a = attachments(x)
     cdef uint64_t oldest = NO_VERSION
-    # Here, since a write is acknowledged before the pass ends. relaxed: our own word
+    # Export the index here, because a write is acknowledged before the pass ends. relaxed: our own word
     publish_applied(x, (<const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))).index)
     while a != NULL:
         oldest = min(oldest, oldest_pin(x, a))
@@ -316,7 +316,7 @@ cdef int protect(Space* space) except -1:
 
 
 @cython.final
-@cython.no_gc_clear             # its end needs the view
+@cython.no_gc_clear             # its destructor needs the view
 cdef class Exporter(FrontEnd):
     """Shares the memory of `machine`. Make it first, then give both to the same host.
 

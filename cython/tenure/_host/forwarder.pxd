@@ -32,11 +32,11 @@ cdef enum DeliverArgument:
 
 cdef struct Delivery:
     # One command, from its caller to its outcome.
-    Completion completion       # first: what the log answers comes to the delivery
+    Completion completion       # must be first: the log's callback casts it to the delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
     Caller caller               # empty for a peer's command, whose answer goes to that peer
-    uint64_t number             # in the order in which they came
+    uint64_t number             # in order of arrival
     uint64_t term               # the term for which it was last sent
     bint here                   # it was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
@@ -103,17 +103,17 @@ cdef Forwarder* forwarder_new(
     Member* member, Transport* transport, Evaluator* evaluator, uint64_t incarnation) noexcept nogil
 cdef void forwarder_free(Forwarder* f) noexcept nogil       # after `forwarder_end`, or before the loop began; null is fine
 
-# Takes over the command. Its caller is answered once: at once, or later; see `waiter.pxd` for how it gives up.
+# Takes over the command. Its caller is answered exactly once, now or later; see `waiter.pxd` for how it gives up.
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
-# The same for one of several that have an order: those of a connection.
+# The same for commands that must keep their order, such as those of one connection.
 cdef void forwarder_submit_in_line(
     Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line) noexcept nogil
-# Once a pass: hands on what waits, if it may.
+# Call once a pass. Sends waiting commands if a leader accepts them.
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # After apply. True: something could be handed on at once.
 cdef bint forwarder_applied(Forwarder* f) noexcept nogil
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none as things stand.
+# The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none is needed now.
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil
 # Whether any command of this host's own callers is in progress.
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil

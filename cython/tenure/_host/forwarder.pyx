@@ -48,16 +48,17 @@ from tenure._raft.types cimport (
 from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, dedup_head, dedup_join
 
 cdef enum:
-    WAITING_BYTES = 64 << 20            # of commands that were not handed on
+    WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
     PATIENCE_NS = 200000000
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
     MOST_LOST = 2
-    LAST_ANSWERS_NS = 50000000          # of a peer that is gone: they may be in this host's sockets already
+    # The wait for answers of a lost peer, which may already be in this host's sockets.
+    LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
-    CAME_BACK = 1 << 16                 # among the flags of a delivery: a leader had it, and did nothing
+    CAME_BACK = 1 << 16                 # a delivery flag: a leader received it and did not execute it
 
-cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # between the sessions of one process
+cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # spaces out the session ids of one process
 
 cdef atomic[int64_t] suspended_ns       # a test seam
 
@@ -66,7 +67,7 @@ cdef struct ForwardHead:
     uint32_t zero
     uint64_t incarnation
     uint64_t request_id
-    uint64_t term                       # whose leader may take it
+    uint64_t term                       # only this term's leader may accept it
 
 cdef struct NumberedHead:
     ForwardHead forward
@@ -201,9 +202,11 @@ cdef void delivery_end(
     if d.doubted_term and not is_answer(code, index):
         code = OUTCOME_UNKNOWN
     elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and d.peer == NO_MEMBER:
-        code = ERR_NOT_LEADER                             # the store found that later ones of its line went ahead meanwhile
+        # The store found that later commands of its line have overtaken it.
+        code = ERR_NOT_LEADER
     if d.peer != NO_MEMBER and code == OUTCOME_UNKNOWN and f.member.raft.failed == OUTCOME_CLOSED:
-        blob_release(value)                               # the end of the connection says it, before anything else is sent here
+        # Closing the connection reports it, before anything else is sent here.
+        blob_release(value)
     elif d.peer != NO_MEMBER:
         answer_peer(f, d.peer, d.incarnation, d.request_id, code, index, term, leader, value)
         blob_release(value)
@@ -237,7 +240,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
     cdef size_t at = f.returned.size
-    # a thread that waits for this one command has sent none behind it
+    # a thread that waits for this one command has sent no later one
     cdef bint stands_alone = d.caller.waiter != NULL and d.caller.waiter.inbox == NULL
     if (d.peer != NO_MEMBER and is_over) or f.closing or f.member.raft.failed != OK:
         return False
@@ -246,14 +249,14 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     if not f.returned.reserve(at + 1):
         return False
     if d.here:
-        # the log writer may still be at the old one
+        # the log writer may still be using the old blob
         copy = blob_new(d.command.bytes(), d.command.size)
         if copy == NULL:
             return False
         blob_release(d.command)
         d.command = copy
     d.flags |= CAME_BACK
-    put_back(d)                                           # one that waited for something has its claim back already
+    put_back(d)                                           # a blocked request has already had its claim reopened
     if caller_gave_up(&d.caller):
         return False
     while at and f.returned.data[at - 1].number > d.number:
@@ -275,7 +278,7 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
 
 cdef void outcome(
         Delivery* d, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """What became of a command that was handed on."""
+    """Handle the outcome of a command that was sent."""
     cdef Forwarder* f = d.forwarder
     cdef bint is_over = term_is_over(code)
     if d.term == f.term:
@@ -284,7 +287,7 @@ cdef void outcome(
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
         d.doubted_term = 0                                # it blocked at a later leader, which had no record of an execution
-    if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # of the latter, a leader that is about to hand over
+    if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and take_back(d, False):
@@ -346,7 +349,7 @@ cdef int32_t code_of_the_end(const Forwarder* f) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------- handing on
 
 cdef bint leads(const Forwarder* f) noexcept nogil:
-    """Leader, and nothing stands in the way of a proposal but the limits."""
+    """Whether this member leads, and only its limits could refuse a proposal."""
     cdef const Member* m = f.member
     return (
         m.raft.role == LEADER and m.raft.transferee == NO_MEMBER and m.raft.leaving_index == 0
@@ -412,7 +415,7 @@ cdef bint is_too_old(const Delivery* d) noexcept nogil:
 
 
 cdef Delivery* next_waiting(Forwarder* f) noexcept nogil:
-    """The first whose caller still waits; null: there is none."""
+    """The first command whose caller still waits, or null."""
     cdef Delivery* d
     while f.waiting_head != f.waiting.size:
         d = f.waiting.data[f.waiting_head]
@@ -441,7 +444,7 @@ cdef void note_handed_on(Forwarder* f, Delivery* d, bint here) noexcept nogil:
 
 
 cdef void propose_here(Forwarder* f) noexcept nogil:
-    """Everything that waits becomes one append."""
+    """Propose all waiting commands as one append."""
     cdef size_t count = f.waiting.size - f.waiting_head
     cdef Delivery* d
     cdef Blob* request
@@ -668,7 +671,7 @@ cdef void on_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nog
     if size > sizeof(head):
         value = blob_new(bytes + sizeof(head), size - <uint32_t>sizeof(head))
         if value == NULL:
-            head.code = OUTCOME_UNKNOWN                   # it was carried out; what came of it is lost
+            head.code = OUTCOME_UNKNOWN                   # it was executed, but its result is lost
     answered(f, slot, head.code, head.index, head.term, head.leader, value)
 
 
@@ -694,7 +697,7 @@ cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t si
 
 
 cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil:
-    """What was sent to this peer may be lost, unless only a message too many was dropped."""
+    """What was sent to this peer may be lost, unless only a full queue dropped a message."""
     cdef PeerStatistics link
     cdef size_t i
     if transport_statistics(f.transport, peer, &link) and link.connected:

@@ -1,8 +1,8 @@
 """The interface between a host and its protocol front ends: the loop's callbacks, and what a front end may use.
 
-A front end has a listener, sockets in the loop's epoll set, and a turn in each pass. It brings what must be decided by the
-leader to the forwarder, as requests in a language of the store's, and reads the state itself, behind a fence. It is made in
-Python, as a `FrontEnd`, and given to a host, which opens it once.
+A front end has a listener, sockets in the loop's epoll set, and a turn in each pass. It passes writes to the forwarder,
+as requests in one of the store's languages, and reads the state itself, behind a fence. It is made in Python, as a
+`FrontEnd`, and given to a host, which opens it once.
 
 All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
 and `let_go` in a forked child.
@@ -57,5 +57,5 @@ cdef inline uint32_t front_data_kind(const HostPlace* place, uint32_t kind) noex
 
 
 cdef class FrontEnd:
-    # Fills in `calls` and listens; raises what went wrong. Once.
+    # Fills in `calls` and starts listening, or raises an error. Called once.
     cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1

@@ -103,7 +103,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     loop_wakeup_notify(&host.shared.wakeup)
     pthread_join(host.shared.thread, NULL)
     end_helpers(host)
-    # A producer may stand between its claim and its hand-over: the queue is empty for good once every claim was popped.
+    # A producer may be between its claim and its hand-over: the queue is empty for good once every claim was popped.
     while not queue_drained(&host.shared.submissions):
         if queue_pop_batch(&host.shared.submissions, <void**>&left, 1):
             waiter_answer(left.waiter, OUTCOME_CLOSED, 0, 0, 0, NULL)

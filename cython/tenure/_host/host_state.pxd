@@ -26,7 +26,7 @@ cdef struct HostConfig:
     int64_t tick_ns
     int64_t stall_limit_ns
     int64_t shutdown_limit_ns   # how long a graceful stop may take
-    int64_t busy_poll_ns        # for how long the loop looks for work before it sleeps; 0: not at all
+    int64_t busy_poll_ns        # for how long the loop polls for work before it sleeps; 0: not at all
     int64_t trial_ns            # how long all members must know a new kind of change before one is written
 
 
@@ -61,13 +61,13 @@ cdef struct Host:
     FrontCalls fronts[MOST_FRONT_ENDS]
     uint32_t fronts_count
     Snapshotter* snapshotter
-    Vec[Replica] replicas       # by group: number g is at place g
+    Vec[Replica] replicas       # indexed by group number
     size_t turn                 # the group that goes first in a pass
     int64_t check_ns             # CLOCK_MONOTONIC: when every group next gets a turn, even if idle
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity
-    uint32_t agreed             # kinds of changes that the state machines were told of
+    uint32_t agreed             # the kinds of changes that the state machines were allowed to write
 
 
 cdef inline Member* own_member(const Host* host) noexcept nogil:

@@ -54,7 +54,7 @@ cdef extern from * nogil:
     }
     """
     const int MSG_DONTWAIT
-    int receive_descriptor(int door) noexcept       # -1: none has come, or this process has too many
+    int receive_descriptor(int door) noexcept       # -1: none has arrived, or this process has too many
 
 
 cdef enum:

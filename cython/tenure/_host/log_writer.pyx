@@ -1,6 +1,6 @@
 """The log writer: takes every job that is queued, writes them as one batch, syncs once, and hands them back in order.
 
-While one fdatasync runs, the jobs of the meantime gather; the next batch takes them all. That is the whole of group commit:
+While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs:
 no timer, no tuning, and an idle disk never waits. A failed write or sync is never repeated: this job and all later ones come
 back with the code, and the loop fails their members.
 """
@@ -45,7 +45,7 @@ cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
     return wal_flush(wal)
 
 
-cdef void look_for_pins(Writer* writer) noexcept nogil:
+cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     cdef uint32_t group = 0
     cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MOST_SEGMENTS
     # relaxed: the loop polls this, and a stale value costs at most a snapshot
@@ -60,7 +60,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
     while True:
         count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
         if count == 0:
-            # acquire: pairs with the release in worker_stop; what was pushed before it is seen by one more look
+            # acquire: pairs with the release in worker_stop; what was pushed before it is seen by one more check
             if writer.stopping.load(memory_order_acquire) != 0:
                 count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
                 if count == 0:
@@ -71,7 +71,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
         # relaxed: a gauge that the loop reads to notice a disk that stalls
         writer.busy_since_ns.store(clock_monotonic_ns(), memory_order_relaxed)
         code = write_batch(<Wal*>writer.wal, jobs, count)
-        look_for_pins(writer)
+        find_oldest_pin(writer)
         writer.busy_since_ns.store(0, memory_order_relaxed)
         writer.batches.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
         writer.jobs.fetch_add(count, memory_order_relaxed)  # relaxed: statistics

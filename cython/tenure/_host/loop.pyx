@@ -1,8 +1,8 @@
 """The loop: timers, peers, submissions, completions of the log writer and the snapshot thread, apply, flush, in that order.
 
-It sleeps in epoll until a peer, a submission, a finished write or a tick wants it; with `busy_poll_ns` it looks for those for a
-while first, where they may come within microseconds. Inputs carry a clock reading of their own: peers' messages one taken after
-each receive, the rest one taken when the pass takes them.
+It sleeps in epoll until a peer, a submission, a finished write or a tick wants it; with `busy_poll_ns` it first polls
+for a while, if work may arrive within microseconds. Inputs carry a clock reading of their own: peers' messages one
+taken after each receive, the rest one taken when the pass takes them.
 
 Ticks that would do nothing but count are slept through, at most REST_TICKS of them, and counted afterwards, before
 whatever ended the sleep is handled: an idle member wakes for heartbeats alone. What went by beyond the planned sleep was
@@ -272,13 +272,15 @@ cdef void count_ticks(Host* host, Pace* pace, int64_t monotonic_ns) noexcept nog
 
 
 cdef bint awaits_others(const Host* host) noexcept nogil:
-    """Whether work may come within microseconds: what a quorum or a disk says to a leader, what a leader asks of a follower."""
+    """Whether work may arrive within microseconds: a quorum's or disk's reply for a leader, or an append for a
+    follower.
+    """
     cdef const Member* m = own_member(host)
     return m.raft.role != LEADER or m.reads.size != 0 or m.proposals_head != m.proposals.size
 
 
 cdef int poll_busily(Host* host, Pace* pace, epoll_event* events) noexcept nogil:
-    """Waits without sleeping, for a while. How many events came; `pace.more` says whether there is any work."""
+    """Poll for a while without sleeping. Returns the number of events; `pace.more` says whether there is any work."""
     cdef int64_t until_ns = clock_monotonic_ns() + host.config.busy_poll_ns
     cdef int count = 0
     while not pace.more and clock_monotonic_ns() < until_ns:

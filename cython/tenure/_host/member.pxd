@@ -31,9 +31,9 @@ from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 # Proposes the change of membership that `payload` is (conf_change.pxd). Its caller is answered once it is applied here: with
-# OUTCOME_OK, or at once with what `raft_propose_conf_change` says against it. Takes over the payload.
+# OUTCOME_OK, or at once with the error of `raft_propose_conf_change`. Takes over the payload.
 cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* caller, int64_t now_ns) noexcept nogil
-# The configuration applied here as bytes (see `encode_members`), the roster behind it; null without memory.
+# The configuration applied here as bytes (see `encode_members`), followed by the roster; null without memory.
 cdef Blob* member_members(const Member* m) noexcept nogil
 cdef void member_members_changed(Member* m) noexcept nogil
 cdef void member_status_changed(Member* m) noexcept nogil
@@ -44,7 +44,7 @@ cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept n
 # Counts a lease that has ended since the last check. Call before handling messages that may renew it.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
-# How many of the next ticks do nothing but count, the one that acts included.
+# The number of ticks until one has an effect, including that one.
 cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
 # The instant of CLOCK_MONOTONIC at which a tick is wanted whatever is counted; INT64_MAX: none.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil

@@ -24,7 +24,7 @@ from tenure._core.wakeup cimport wakeup_notify
 from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
 from tenure._host.gauges cimport gauge_add, gauge_set
-from tenure._host.history cimport histogram_add, history_count_reads, history_watch_lease
+from tenure._host.timings cimport histogram_add, history_count_reads, history_watch_lease
 from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_room, writer_push
 from tenure._host.peers.roster cimport roster_encode, roster_learn
 from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
@@ -153,7 +153,7 @@ cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_
 
 
 cdef size_t refuse_too_large(Member* m, Blob** payloads, Caller* callers, size_t count) noexcept nogil:
-    """The appended run is all or nothing, so what can never be appended leaves it first. Returns how many are left."""
+    """An append is all or nothing, so first refuse the commands that can never be appended. Returns how many are left."""
     cdef size_t i, kept = 0
     for i in range(count):
         if payloads[i].size > m.raft.config.max_entry_bytes:
@@ -384,7 +384,7 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
     job.number = ready.number
     job.has_hard = ready.hard_changed
     job.hard = ready.hard
-    if m.python.present:        # a start must not take for applied what no leader's machine has taken
+    if m.python.present:        # a restart must not treat as applied what no leader's machine has applied
         job.hard.commit = min(job.hard.commit, max(m.python.passed, m.raft.log.applied))
         if not skip_entries_note(m, ready.entries.data, ready.entries.size):
             free(job)
@@ -404,7 +404,7 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
 
 
 cdef PendingRead* read_of(Member* m, uint64_t read_id) noexcept nogil:
-    """The pending read with this id: they stand in the order of their ids. Null: not there any more."""
+    """Find the pending read with this id, or null. The reads are sorted by id."""
     cdef size_t low = 0, high = m.reads.size, middle
     while low < high:
         middle = (low + high) // 2
@@ -437,10 +437,10 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
 
 
 cdef void refuse_reads(Member* m) noexcept nogil:
-    """Answer those that will not be confirmed any more, all in one go: there may be very many."""
+    """Answer the reads that can no longer be confirmed, in one pass: there may be very many."""
     cdef PendingRead read
     cdef size_t i = 0, kept = 0
-    while i < m.reads.size:     # an answer may bring a new read at once, behind the others
+    while i < m.reads.size:     # an answer may append a new read at once
         read = m.reads.data[i]
         i += 1
         if read.code == OK:
@@ -482,7 +482,7 @@ cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
     m.apply_head = 0
     m.unapplied_bytes = 0
     while m.proposals_head < m.proposals.size and m.proposals.data[m.proposals_head].index <= snapshot.index:
-        # it may be among what the snapshot holds
+        # the snapshot may contain its entry
         caller_answer(
             &m.proposals.data[m.proposals_head].caller, OUTCOME_UNKNOWN, 0, m.raft.term, m.raft.lead, NULL)
         m.proposals_head += 1
@@ -490,7 +490,7 @@ cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef void drop_unconfirmed_reads(Member* m, uint64_t before_tick) noexcept nogil:
-    """Their answers were lost, with the leader that they were sent to or on the way: callers ask again, under new ids."""
+    """Their requests or answers were lost, perhaps with the leader. The callers retry under new ids."""
     cdef size_t i
     for i in range(m.reads.size):
         if not m.reads.data[i].confirmed and m.reads.data[i].tick < before_tick:
@@ -626,7 +626,7 @@ cdef void drop_applied(Member* m) noexcept nogil:
 
 
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
-    """A change of membership was committed. False when the member has failed over it.
+    """A change of membership was committed. False when the member has failed because of it.
 
     A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
     """
@@ -741,7 +741,7 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
 
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
     cdef bint more = False
-    # The disk may be behind: then what gathers meanwhile becomes one write when the next job is done.
+    # If the disk is behind, entries accumulate and become one write when the next job is done.
     while m.raft.failed == OK and (
             m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_room(m.writer) and raft_has_ready(m.raft)):
         if not take_ready(m, now_ns):

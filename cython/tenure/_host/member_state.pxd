@@ -11,7 +11,7 @@ from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport Wakeup
 from tenure._host.disk_lag cimport DiskLag
 from tenure._host.gauges cimport MemberGauges
-from tenure._host.history cimport History
+from tenure._host.timings cimport History
 from tenure._host.log_writer cimport Writer
 from tenure._host.peers.roster cimport Roster
 from tenure._host.snapshots.snapshotter cimport Snapshotter
@@ -83,7 +83,7 @@ cdef struct PythonMachine:
     bint present                # `machine.apply` is null
     bint dumps                  # it takes snapshots
     bint dumping                # its thread was asked for one
-    bint restoring              # its thread must hear of the snapshot at `restore_index` next
+    bint restoring              # its thread must be sent the snapshot at `restore_index` next
     bint going_back
     uint32_t generation
     uint64_t restore_index      # of the snapshot that this generation began with
@@ -111,8 +111,8 @@ cdef struct PendingRead:
     uint64_t index
     int32_t code                # OK, or why it will not be confirmed
     bint confirmed
-    uint64_t tick               # the member's `ticks` when it came
-    uint64_t count              # of the clients' reads that it stands for
+    uint64_t tick               # the member's `ticks` when the read arrived
+    uint64_t count              # the number of client reads that it covers
     int64_t began_ns
     Caller caller
 
@@ -136,7 +136,7 @@ cdef struct SnapshotPeer:
     uint64_t index              # the entries after it are kept
     uint64_t bytes              # `total_bytes` there
     uint64_t floor              # partial downloads of snapshots below this index are useless
-    int64_t heard_ns            # CLOCK_MONOTONIC, as the next
+    int64_t heard_ns            # CLOCK_MONOTONIC, like the next field
     int64_t offered_ns
     bint waiting                # the core waits for it to install a snapshot
     bint serving                # a piece for it is with the snapshot thread
@@ -155,11 +155,11 @@ cdef struct Transfer:
     # As the receiver. The leader's message is held until the file is complete, durable and loaded.
     bint receiving
     bint storing                # the snapshot thread is working on it
-    bint resuming               # ... and looks for what a former process received
+    bint resuming               # ... and is looking for what an earlier process received
     Message held                # owns its snapshot
     Download download
     uint64_t left_index         # of a partial file that an earlier process left; 0 = none, or already checked
-    int64_t told_ns             # CLOCK_MONOTONIC, as the next: when the leader last heard of this member
+    int64_t told_ns             # CLOCK_MONOTONIC, like the next field: when the leader last heard of this member
     int64_t asked_ns            # when it was last asked for a piece
     int64_t patience_ns         # after which it is asked again
     void* load                  # the state loaded for `loaded`; null = none
@@ -181,7 +181,7 @@ cdef struct MemberSnapshots:
     uint64_t compact_to         # entries up to here may leave memory; 0 = nothing to do
     int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
     bint running                # this member is taking a snapshot
-    bint held_back              # entries are kept for a member that seems to be there and lacks them
+    bint held_back              # entries are kept for a lagging member that seems to be up
     int64_t check_ns             # CLOCK_MONOTONIC: when that is checked again
     bint renew                  # the file of `latest` is damaged
     uint64_t pinned             # this group's entries up to here keep many old segments alive; 0 = none
@@ -196,8 +196,8 @@ cdef struct StateHash:
 cdef struct MemberHashes:
     # See divergence.pyx.
     StateHash kept[HASHES_KEPT] # a ring; number n stands at n % HASHES_KEPT
-    uint64_t count              # that were ever noted
-    int64_t due_ns              # CLOCK_MONOTONIC: as leader, when the next are told
+    uint64_t count              # the number of hashes recorded so far
+    int64_t due_ns              # CLOCK_MONOTONIC: as leader, when to send hashes next
 
 cdef struct MemberTime:
     # See timekeeper.pyx. How far the group's time is ahead of this machine's lease clock,

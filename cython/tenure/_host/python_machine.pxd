@@ -9,7 +9,7 @@ from tenure._host.member_state cimport ApplyBatch, Member
 from tenure._raft.types cimport Snapshot
 
 cdef enum:
-    PIECES_MAGIC = 0x7072757465746E01   # the first 8 bytes of a dump; then each piece behind its size in 8 bytes
+    PIECES_MAGIC = 0x7072757465746E01   # the first 8 bytes of a dump; then each piece after its size in 8 bytes
 
 # The `StateMachine` that stands in for a Python machine. Its dumps are `Pieces`. Its loads only verify the file, which
 # the machine's thread reads again. `apply` and `hash` are null.
@@ -20,14 +20,14 @@ cdef struct Pieces:
     Vec[char*] data
     Vec[size_t] sizes
     size_t next
-    size_t at                   # bytes of the next one, with its size, that were read
+    size_t at                   # bytes already read of the next piece, including its size
     bint begun
 
-cdef Pieces* pieces_new() noexcept nogil                # null without memory, as is False from the next
+cdef Pieces* pieces_new() noexcept nogil                # null without memory; the next function returns False then
 cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil
 cdef void pieces_free(Pieces* pieces) noexcept nogil    # null is fine
 
-# The member has been opened and contains everything up to `applied`; a leader has let the group go on up to `passed`.
+# Call after opening. The member contains everything up to `applied`, and a leader has announced up to `passed`.
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
 # Gives the machine's thread what may be applied now. OK, or the code that the member must fail with.
 cdef int python_hand(Member* m) noexcept nogil

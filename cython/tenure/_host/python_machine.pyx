@@ -112,13 +112,13 @@ cdef void nothing(void* self) noexcept nogil:
     pass
 
 
-cdef char nobody = 0            # stands for the machine, which no native thread may touch
+cdef char placeholder = 0            # a placeholder for the machine, which no native thread may touch
 
 
 cdef StateMachine python_face() noexcept nogil:
     cdef StateMachine face
     memset(&face, 0, sizeof(face))
-    face.self = &nobody
+    face.self = &placeholder
     face.release = nothing
     face.dump_read = dump_read
     face.dump_close = dump_close
@@ -165,7 +165,7 @@ cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nog
 
 
 cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
-    """Entries behind `handed`, up to `last`, a bound, or one whose command is not settled. False without memory."""
+    """Batch the entries after `handed`, up to `last`, a size limit or an undecided command. False without memory."""
     cdef size_t bytes = 0
     cdef Entry entry
     cdef int verdict
@@ -232,7 +232,7 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.going_back = back
     m.python.restore_index = m.python.handed = index
     m.python.restore_term = term
-    m.snapshots.compact_to = 0      # until the next snapshot: these entries are wanted again
+    m.snapshots.compact_to = 0      # until the next snapshot: these entries are needed again
     if m.python.dumping:            # that request will never be answered
         m.python.dumping = m.snapshots.running = False
 

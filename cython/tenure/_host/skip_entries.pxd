@@ -15,5 +15,5 @@ cdef enum SkipDecision:
 cdef Blob* skip_entry_encode(uint64_t index) noexcept nogil  # the data of an entry of kind ENTRY_HOST; null without memory
 cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil
 cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil
-# These entries enter the log, in place of what stood there. False without memory.
+# These entries are appended to the log, and overwrite any at their indexes. False without memory.
 cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil

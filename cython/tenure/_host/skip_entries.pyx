@@ -12,7 +12,7 @@ from tenure._host.member_state cimport SkipEntry, Member
 from tenure._raft.types cimport ENTRY_HOST, Entry
 
 cdef enum:
-    HOST_SKIP = 1               # what an entry of kind ENTRY_HOST may say
+    HOST_SKIP = 1               # the only kind of ENTRY_HOST entry
 
 cdef struct HostEntry:
     uint32_t what

@@ -57,7 +57,7 @@ cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
         if mark.heeded or mark.entry > m.raft.log.committed:
             continue
         mark.heeded = True
-        # Not handed out yet; being waited for; or settled when that snapshot was taken, by the member that took it.
+        # The command was not handed out yet, is being waited for, or was already settled in that snapshot.
         if mark.index > m.python.handed or mark.index == m.python.raised or mark.index <= m.python.restore_index:
             continue
         if not m.python.dumps or mark.index <= m.snapshots.latest.index:

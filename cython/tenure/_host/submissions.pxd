@@ -20,7 +20,7 @@ cdef enum SubmissionKind:
     SUBMIT_CHANGE = 8           # payload: a change of membership; argument: 2 x index of the configuration, + 1: never joint
     SUBMIT_MEMBERS = 9          # answered with `member_members`
     SUBMIT_SNAPSHOT = 10        # answered with the index that the snapshot being taken, or the last one, covers
-    SUBMIT_FAIL = 7             # argument: code; a state machine in Python, or its thread, cannot go on
+    SUBMIT_FAIL = 7             # argument: code; a state machine in Python, or its thread, cannot continue
     SUBMIT_ADD_DEPENDENT = 11   # lease: a word that is withdrawn with this member's own; answered once that is so
     SUBMIT_DROP_DEPENDENT = 12
     SUBMIT_MEMBERSHIP_STATUS = 15        # answered with `peer_info_report`
@@ -30,7 +30,7 @@ cdef enum SubmissionKind:
     SUBMIT_PEERS = 21           # answered with `links_peers`
     SUBMIT_CREDENTIALS = 20     # members_tls, clients_tls
     SUBMIT_RAISED = 31          # argument: index; the state machine in Python raised there; 0: at one of several commands
-    SUBMIT_DUMPED = 32          # argument: index; `dump` is the state there; null: there was none to be had
+    SUBMIT_DUMPED = 32          # argument: index; `dump` is the state there; null: the snapshot failed
     SUBMIT_HASHED = 33          # argument: index; `hash` is that of the state there
 
 cdef struct Submission:
@@ -52,5 +52,5 @@ cdef struct Submission:
 
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil   # any thread; False: full or closed, caller keeps it
 cdef void submission_free(Submission* submission) noexcept nogil
-# Those that came since the last time, MAX_SUBMISSIONS at most, are taken or answered. Returns how many.
+# Handles up to MAX_SUBMISSIONS queued submissions. Returns how many.
 cdef size_t take_submissions(Host* host) noexcept nogil

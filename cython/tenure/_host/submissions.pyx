@@ -36,7 +36,7 @@ from tenure._raft.raft cimport raft_campaign, raft_step_down, raft_transfer
 from tenure._raft.types cimport ERR_CHANGE_PENDING, ERR_MEMORY, LEADER, OK
 
 cdef enum:
-    MAX_SUBMISSIONS = 1024      # taken a pass
+    MAX_SUBMISSIONS = 1024      # per pass
 
 
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil:

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t
 from tenure._host.member cimport Member
 from tenure._storage.directory cimport Directory
 
-# Before the host starts: what the directory remembers.
+# Call before the host starts. Loads the time that the directory has stored.
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil
 # With every tick of the host.
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil

@@ -17,7 +17,7 @@ from tenure._raft.group_time cimport raft_knows_time, raft_restore_time, raft_te
 from tenure._storage.time_note cimport time_note_read
 
 cdef enum:
-    NOTED_WITHIN_NS = 5000000       # a note that is right within this is not renewed
+    NOTED_WITHIN_NS = 5000000       # a stored time that is this accurate is not rewritten
     NOTE_EVERY_NS = 1000000000      # the minimum interval between two notes
 
 

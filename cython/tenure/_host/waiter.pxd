@@ -10,7 +10,7 @@ from tenure._core.wakeup cimport LoopWakeup
 
 cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
     cdef cppclass Inbox:
-        # Completions of one asyncio loop: answered waiters in order of completion, and the descriptor that says so.
+        # The completions of one asyncio loop: answered waiters in order, and the descriptor that signals them.
         Queue queue
         LoopWakeup wakeup
         atomic[int32_t] references

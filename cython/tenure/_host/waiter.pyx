@@ -70,7 +70,7 @@ cdef void waiter_answer(
 
 
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil:
-    # relaxed: the claim alone decides; nothing else is read on the strength of it
+    # relaxed: the claim alone decides; no other read depends on it
     return waiter.claim.exchange(CLAIM_GIVEN_UP, memory_order_relaxed) == CLAIM_OPEN
 
 

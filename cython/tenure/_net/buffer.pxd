@@ -9,7 +9,7 @@ here throws: no room (a bound, or no memory) is a null pointer.
 cdef struct Buffer:
     char* data
     size_t begin                # first byte not consumed
-    size_t end                  # behind the last byte written
+    size_t end                  # just after the last byte written
     size_t capacity             # begin <= end <= capacity
 
 
@@ -24,7 +24,7 @@ cdef inline size_t buffer_size(const Buffer* buffer) noexcept nogil:
 
 
 cdef inline size_t buffer_room(const Buffer* buffer) noexcept nogil:
-    """How many bytes fit at the end as it stands."""
+    """How many bytes fit at the end without growing."""
     return buffer.capacity - buffer.end
 
 

@@ -44,7 +44,7 @@ cdef enum:
     MAX_UNAUTHENTICATED = 64
     ACCEPTS_PER_EVENT = 16
     BACKOFF_CAP_NS = 1000 * 1000 * 1000
-    STEADY_NS = 1000 * 1000 * 1000          # a connection that lived that long makes the backoff start anew
+    STEADY_NS = 1000 * 1000 * 1000          # a connection that lasted this long resets the backoff
 
 
 # ---- reentrancy
@@ -157,7 +157,7 @@ cdef Connection* connection_new(Transport* t, int fd, Peer* peer, bint dialled) 
 
 
 cdef uint64_t next_random(Transport* t) noexcept nogil:
-    """xorshift64: jitter asks for no more."""
+    """xorshift64, which is good enough for jitter."""
     t.random ^= t.random << 13
     t.random ^= t.random >> 7
     t.random ^= t.random << 17
@@ -188,7 +188,7 @@ cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nog
     t.statistics.closed[reason] += 1
     if not c.dialled and c.state != OPEN:
         t.statistics.unauthenticated -= 1
-    # neither is left to close(): a forked child may share the socket
+    # close() alone would do neither while a forked child shares the socket
     watch(t, EPOLL_CTL_DEL, c.fd, 0, 0)
     tls_goodbye(c.tls)
     shutdown(c.fd, SHUT_RDWR)

@@ -47,5 +47,5 @@ cdef struct Frame:
 
 # Looks for one frame at the start of `data`. FRAME_INCOMPLETE fills in `bytes` as soon as the header is there.
 cdef FrameResult frame_parse(const char* data, size_t size, uint64_t max_frame_bytes, Frame* into) noexcept nogil
-# Writes the header in front of a payload that already stands at `frame + FRAME_HEADER_BYTES`.
+# Writes the header in front of a payload that is already at `frame + FRAME_HEADER_BYTES`.
 cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload_bytes) noexcept nogil

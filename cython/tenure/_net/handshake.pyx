@@ -109,7 +109,7 @@ def build_hello(*, bytes cluster_id not None, uint64_t from_, uint64_t to, uint6
 
 
 def parse_hello(bytes payload not None) -> dict | None:
-    """The fields of a HELLO or WELCOME, or None when it is none."""
+    """The fields of a HELLO or WELCOME, or None if it is invalid."""
     cdef Hello hello
     if not hello_decode(payload, <size_t>len(payload), &hello):
         return None
@@ -120,7 +120,7 @@ def parse_hello(bytes payload not None) -> dict | None:
 
 
 def parse_refused(bytes payload not None) -> dict | None:
-    """The fields of a REFUSED, its code by name; None when it is none."""
+    """The fields of a REFUSED, with its code by name, or None if it is invalid."""
     cdef Refused refused
     if not refused_decode(payload, <size_t>len(payload), &refused):
         return None

@@ -13,8 +13,8 @@
                     three zeros, the ids in that order
 
 Numbers are little-endian. The version is that of the protocol which both hosts agreed on (handshake.pxd). Every message has
-one encoding in a version, and nothing else decodes, but for the fields at 160: a reader takes those that it knows, skips what
-follows them, and takes 0 for those that are missing. So a later build may add a field without a new version.
+one encoding in a version, and nothing else decodes, except for the fields at 160: a reader takes those that it knows,
+skips what follows them, and takes 0 for those that are missing. So a later build may add a field without a new version.
 """
 
 from libc.stdint cimport uint16_t, uint64_t
@@ -23,7 +23,7 @@ from tenure._raft.types cimport Message
 
 cdef enum CodecResult:
     CODEC_OK = 0
-    CODEC_MALFORMED = 1         # no encoding of any message
+    CODEC_MALFORMED = 1         # not a valid encoding of a message
     CODEC_NO_MEMORY = 2
 
 

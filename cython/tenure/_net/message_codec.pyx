@@ -1,10 +1,10 @@
 """Encodes and decodes Raft messages in the format that `message_codec.pxd` describes.
 
 Decoding trusts nothing: every count is compared with the bytes that are left before memory is asked for, so that what a hostile
-message makes us allocate is at most about twice its own size. What the fields mean together is the core's to judge.
+message makes us allocate is at most about twice its own size. The core checks whether the fields are consistent.
 
 The payloads of a message go into one block of memory (`_core/blob.hpp`): an append of a hundred entries costs one allocation,
-not a hundred. The block lives as long as one of them does, which is no loss: logs let go of entries in their order.
+not a hundred. The block lives as long as one of them does, which wastes little, because logs release entries in order.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -187,7 +187,7 @@ cdef CodecResult get_entries(const char** at, const char* end, uint32_t count, V
 
 cdef CodecResult fill_entries(
         const char** at, const char* end, uint32_t count, BlobBlock* block, Vec[Entry]* into) noexcept nogil:
-    """All payloads into one block, where there is one."""
+    """Copy all payloads into one block, if there is one."""
     cdef uint32_t payload_bytes, kind, i
     cdef Entry* entry
     for i in range(count):

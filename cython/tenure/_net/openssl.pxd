@@ -1,8 +1,8 @@
 """The OpenSSL that Python's `ssl` module has loaded, as a table of its functions. Private to `tls.pyx`.
 
 A second copy of OpenSSL in one process is a known source of crashes, where one finds the other's functions. So none is
-linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. Only where
-the interpreter has it compiled in and hidden, so that nothing can be mistaken for it, the system's is loaded as well. The
+linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. The
+system's library is loaded only if the interpreter's is compiled in and hidden, so that the two cannot be confused. The
 table is filled once, before the first context, and never changes; any thread may call what is in it.
 """
 
@@ -12,7 +12,6 @@ cdef enum:
     SSL_ERROR_SSL = 1
     SSL_ERROR_WANT_READ = 2
     SSL_ERROR_WANT_WRITE = 3
-    SSL_ERROR_SYSCALL = 5
     SSL_ERROR_ZERO_RETURN = 6
     SSL_WRITING = 2                         # SSL_want
     SSL_FILETYPE_PEM = 1
@@ -30,8 +29,9 @@ cdef enum:
     SSL_OP_NO_RENEGOTIATION = 1 << 30
     TLS1_2_VERSION = 0x0303
     TLS1_3_VERSION = 0x0304
-    ERR_REASONS = 0xFFF                     # of an error code; the same bits in every version for what is asked here
-    ERR_ALERT = 1000                        # reasons from here on, to 1255, are alerts of the other side
+    # The reason bits of an error code, which are the same in every version for the reasons used here.
+    ERR_REASONS = 0xFFF
+    ERR_ALERT = 1000                        # reasons from here to 1255 are alerts from the other side
 
 ctypedef int (*UseSession)(
     void* ssl, const void* digest, const unsigned char** identity, size_t* size, void** session) noexcept nogil
@@ -39,7 +39,7 @@ ctypedef int (*FindSession)(void* ssl, const unsigned char* identity, size_t siz
 ctypedef int (*AskPassword)(char* into, int size, int writing, void* context) noexcept nogil
 
 cdef struct OpenSsl:
-    # Pointers alone, in the order of NAMES in the .pyx.
+    # Only function pointers, in the order of NAMES in the .pyx.
     void* (*TLS_method)() noexcept nogil
     void* (*SSL_CTX_new)(const void* method) noexcept nogil
     void (*SSL_CTX_free)(void* context) noexcept nogil

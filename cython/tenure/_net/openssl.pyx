@@ -25,7 +25,7 @@ NAMES = (
 )
 cdef const char* FIRST = b"TLS_method"
 
-# Where the interpreter hides its own, or has none.
+# The system's libraries, for an interpreter that hides its own or has none.
 SYSTEM_LIBRARIES = ("libssl.so.3", "libssl.so.1.1")
 
 cdef OpenSsl table
@@ -48,7 +48,7 @@ cdef int openssl_load() except -1:
 
 
 cdef void* own_library():
-    """The one of Python's `ssl`; null where it cannot be seen."""
+    """The library of Python's `ssl`; null if it is hidden."""
     cdef bytes path
     cdef void* library
     try:
@@ -77,7 +77,7 @@ cdef int fill_table() except -1:
             name = candidate.encode()
             library = dlopen(name, RTLD_LAZY)
     if library == NULL:
-        raise TlsUnavailable("TLS needs OpenSSL, which is not there: install it (Debian: libssl3; Alpine: libssl3)")
+        raise TlsUnavailable("TLS needs OpenSSL, which was not found: install it (Debian: libssl3; Alpine: libssl3)")
     for i in range(len(NAMES)):
         name = NAMES[i].encode()
         entries[i] = dlsym(library, name)

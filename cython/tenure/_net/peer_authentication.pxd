@@ -10,10 +10,10 @@ cdef void secure_stranger(Transport* t, Connection* c) noexcept nogil      # the
 cdef void insecure_close(Transport* t, Connection* c) noexcept nogil       # TLS has failed
 cdef void refuse_in_the_clear(Transport* t, Connection* c) noexcept nogil  # only one side speaks TLS
 
-# A peer that shook hands turns out to be of a build whose messages this one cannot read.
+# A peer completed the handshake, but runs a build whose messages this one cannot read.
 cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil
 
-# A whole frame of that type came where it may come.
+# Each handles a complete frame of its type, received in a state that allows it.
 cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nogil
 cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept nogil
 cdef void on_refused(Transport* t, Connection* c, const Frame* frame) noexcept nogil

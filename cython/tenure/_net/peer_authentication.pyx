@@ -28,8 +28,9 @@ from tenure._net.transport_state cimport (
 )
 
 cdef enum:
-    STRANGERS_NS = 1000 * 1000              # of a pass, for shaking hands with strangers; the rest waits for the next
-    ALIVE_NS = 3000000000                   # a host at rest says something every two seconds
+    # Time per pass for handshakes with unknown hosts; the rest waits for the next pass.
+    STRANGERS_NS = 1000 * 1000
+    ALIVE_NS = 3000000000                   # an idle host sends something every two seconds
 
 
 # ---- TLS
@@ -66,7 +67,7 @@ cdef void secure(Transport* t, Connection* c) noexcept nogil:
 
 
 cdef void secure_stranger(Transport* t, Connection* c) noexcept nogil:
-    """Without time left the event stays, and comes again with the next pass."""
+    """If no time is left, the event stays pending until the next pass."""
     cdef int64_t began_ns
     if t.strangers_ns < STRANGERS_NS:
         began_ns = clock_monotonic_ns()
@@ -94,7 +95,7 @@ cdef void insecure_close(Transport* t, Connection* c) noexcept nogil:
         t.statistics.was_refused[<int>REFUSAL_CREDENTIALS] += 1
     if peer != NULL:
         peer.statistics.refused_handshakes += 1
-        peer.secret += 1                                  # it may know another one
+        peer.secret += 1                                  # it may accept another secret
     connection_close(t, c, CLOSE_REFUSED)
     if t.callbacks.refused != NULL:
         t.callbacks.refused(t.callbacks.context, 0 if peer == NULL else peer.id, 0, &refused, here)
@@ -103,12 +104,12 @@ cdef void insecure_close(Transport* t, Connection* c) noexcept nogil:
 cdef void refuse_in_the_clear(Transport* t, Connection* c) noexcept nogil:
     """Only one of the two hosts speaks TLS. Tell the dialler, in a frame that both can distinguish from TLS."""
     cdef char unread[4096]
-    cdef Hello nobody
-    recv(c.fd, unread, sizeof(unread), 0)                 # closing a socket with unread bytes would take the answer back
+    cdef Hello unknown
+    recv(c.fd, unread, sizeof(unread), 0)                 # closing a socket with unread input would discard the answer
     tls_free(c.tls)
     c.tls = NULL
-    memset(&nobody, 0, sizeof(nobody))
-    refuse(t, c, NULL, &nobody, REFUSAL_CREDENTIALS)
+    memset(&unknown, 0, sizeof(unknown))
+    refuse(t, c, NULL, &unknown, REFUSAL_CREDENTIALS)
 
 
 # ---- refusals
@@ -153,7 +154,7 @@ cdef void on_refused(Transport* t, Connection* c, const Frame* frame) noexcept n
 
 
 cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil:
-    """It shook hands, since it gives its protocol the same number, but nothing that it says can be read."""
+    """The handshake succeeded because it uses the same protocol number, but its messages cannot be read."""
     cdef Hello theirs
     memset(&theirs, 0, sizeof(theirs))
     theirs.from_ = c.peer.id
@@ -164,7 +165,7 @@ cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil:
 # ---- the handshake
 
 cdef void send_handshake(Transport* t, Connection* c, uint8_t type, const Hello* hello, const Refused* refused) noexcept nogil:
-    """A small frame on a connection that has sent nothing yet: the kernel takes it whole, or the connection is no good."""
+    """Send a small frame on an unused connection. If the kernel does not take all of it, the connection is unusable."""
     cdef char frame[FRAME_HEADER_BYTES + HELLO_BYTES]
     cdef uint32_t payload_bytes = REFUSED_BYTES if type == FRAME_REFUSED else HELLO_BYTES
     cdef ssize_t sent
@@ -251,7 +252,7 @@ cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nog
     c.since_ns = clock_monotonic_ns()
     c.peer = peer
     peer.inbound = c
-    redial_soon(peer)       # it is there: no use in waiting any longer
+    redial_soon(peer)       # it is up, so dial it without delay
 
 
 cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept nogil:

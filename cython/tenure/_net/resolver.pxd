@@ -1,7 +1,8 @@
 """The resolver: a thread that looks names up, for a loop that must not wait for that.
 
-The loop asks and takes answers; the descriptor becomes readable when there are some. The thread touches nothing but what it was
-asked, and never Python. What waits is bounded: beyond it a question is refused, and asked again with the next dial.
+The loop asks and takes answers; the descriptor becomes readable when there are some. The thread touches only its
+lookups, and never Python. The queue is bounded: a lookup that does not fit is refused, and requested again with the
+next dial.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -13,11 +14,11 @@ from tenure._core.wakeup cimport LoopWakeup, Wakeup
 from tenure._net.tcp cimport SocketAddress
 
 cdef enum:
-    NAME_BYTES = 256            # a name has 253 characters at most; the end marked by a zero
+    NAME_BYTES = 256            # a name has at most 253 characters, and a terminating zero
     NAME_ADDRESSES = 8          # per name; further ones are ignored
 
 cdef struct Lookup:
-    uint64_t peer               # the asker's own
+    uint64_t peer               # the caller's tag
     uint64_t number
     char name[NAME_BYTES]
     int code                    # of getaddrinfo: 0, or an EAI_
@@ -33,7 +34,7 @@ cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
         LoopWakeup loop
         Wakeup ended
         pthread_t thread
-        uint32_t under_way      # asked and not taken back; the loop's
+        uint32_t under_way      # requested and not collected yet; only the loop uses it
         uint64_t last_number    # the loop's
         atomic[uint32_t] stopping
         atomic[uint32_t] owners     # the loop and the thread; the last to let go frees it
@@ -46,7 +47,8 @@ cdef Resolver* resolver_start() noexcept nogil              # null without memor
 cdef int resolver_descriptor(const Resolver* resolver) noexcept nogil       # for epoll, EPOLLIN
 # Queues a lookup and returns its number; 0 if the queue is full or memory is short.
 cdef uint64_t resolver_ask(Resolver* resolver, uint64_t peer, const char* name) noexcept nogil
-# After the descriptor was readable, until null. The caller frees what it gets with `free`.
+# Call once the descriptor is readable, until it returns null. The caller frees each result with `free`.
 cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil
-# Ends the thread and joins it. Null is fine. A lookup under way cannot be broken off: the thread is left to it after a moment.
+# Ends the thread and joins it. Null is fine. A running lookup cannot be interrupted, so after a moment the thread is
+# detached.
 cdef void resolver_stop(Resolver* resolver) noexcept nogil

@@ -43,7 +43,7 @@ cdef void look_up(Lookup* lookup) noexcept nogil:
 
 cdef void leave(Resolver* resolver) noexcept nogil:
     cdef void* left
-    # acq_rel: what the other one did with it comes before the end of it
+    # acq_rel: the other owner's last use happens before the memory is freed
     if resolver.owners.fetch_sub(1, memory_order_acq_rel) != 1:
         return
     while queue_pop_batch(&resolver.asked, &left, 1) or queue_pop_batch(&resolver.answered, &left, 1):

@@ -10,21 +10,21 @@ from tenure._core.vec cimport Vec
 
 
 cdef enum RespState:
-    RESP_MORE = 0               # the request is not whole yet
-    RESP_REQUEST = 1            # a whole request stands in `arguments` and takes `at` bytes; at least one argument
-    RESP_ERROR = 2              # `error` says why; the stream cannot be read on
+    RESP_MORE = 0               # the request is incomplete
+    RESP_REQUEST = 1            # a complete request of `at` bytes is in `arguments`; it has at least one argument
+    RESP_ERROR = 2              # `error` says why; the rest of the stream cannot be parsed
     RESP_MEMORY = 3
 
 cdef enum:
     RESP_MAX_INLINE_BYTES = 65536
-    # Before a client has shown its password
+    # Limits until a client has authenticated
     RESP_UNAUTHENTICATED_ARGUMENTS = 10
     RESP_UNAUTHENTICATED_BYTES = 16384
 
 cdef struct RespLimits:
     uint32_t arguments          # of one request
     uint32_t argument_bytes
-    uint64_t request_bytes      # all arguments of one request with what stands between them
+    uint64_t request_bytes      # all arguments of one request, including their framing
 
 cdef struct RespArgument:
     size_t offset               # from the start of the request
@@ -33,7 +33,7 @@ cdef struct RespArgument:
 cdef struct RespParser:
     # Zeroed: at the start of a request.
     size_t at                   # bytes of the request that were understood
-    size_t looked               # bytes behind `at` in which no line end was found
+    size_t looked               # bytes after `at` that were searched for a line end in vain
     int64_t arguments_left      # 0 between requests
     int64_t argument_bytes      # announced size of the next argument; negative = its line has not come
     bint inline_request         # it came as a line of words
@@ -41,8 +41,8 @@ cdef struct RespParser:
     char error[96]
 
 
-# Reads on in the request that starts at `data`. After RESP_REQUEST: take `at` bytes from the front, then resp_next.
-# An inline request is unquoted where it stands, so `data` is written to.
+# Continues parsing the request that starts at `data`. After RESP_REQUEST: take `at` bytes from the front, then
+# resp_next. An inline request is unquoted in place, so `data` is written to.
 cdef RespState resp_parse(
     RespParser* parser, char* data, size_t size, const RespLimits* limits, bint authenticated) noexcept nogil
 cdef void resp_next(RespParser* parser) noexcept nogil
@@ -61,12 +61,12 @@ cdef bint reply_nil(Vec[char]* out, int32_t protocol) noexcept nogil
 cdef bint reply_array(Vec[char]* out, int64_t count) noexcept nogil
 cdef bint reply_map(Vec[char]* out, int64_t pairs, int32_t protocol) noexcept nogil
 cdef bint reply_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nogil
-# A text for people: RESP3 says that it is one.
+# A human-readable text: a verbatim string in RESP3.
 cdef bint reply_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil
 
 # The number that `text` spells as Redis reads one: decimal, 64 bits, no plus sign, spaces, leading zeros or minus zero.
 cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept nogil
-# At most 20 characters; how many.
+# Writes at most 20 characters and returns their count.
 cdef uint32_t resp_format(int64_t value, char* into) noexcept nogil
-# Whether `text` is `word` (in lower case), in any case of its own.
+# Whether `text` equals the lower-case `word`, ignoring case.
 cdef bint resp_is(const char* text, size_t size, const char* word) noexcept nogil

@@ -4,7 +4,7 @@ A request is an array of byte strings (`*2\\r\\n$3\\r\\nGET\\r\\n$1\\r\\nk\\r\\n
 parser keeps what it has understood and never reads those bytes again, so that input which arrives byte by byte costs no
 more than input which arrives whole. Every announced number is checked before anything is stored or awaited for it, and
 what is stored grows with the bytes that came, never with the bytes that were announced. Input that breaks the protocol
-ends in one error text and cannot be read on: where the next request would begin is unknown.
+ends in one error text and parsing cannot continue, because the start of the next request is unknown.
 
 The texts of the errors are those that clients know from Redis.
 """
@@ -17,8 +17,8 @@ from libc.string cimport memchr, memcpy, memset, strlen
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    MAX_NUMBER_LINE = 65536     # how long an announced number may be before it is given up
-    REDIS_BULK_BYTES = 1 << 29  # more is no length at all to any server
+    MAX_NUMBER_LINE = 65536     # the longest line that may announce a number
+    REDIS_BULK_BYTES = 1 << 29  # no server accepts a larger length
 
 
 cdef extern from *:
@@ -143,7 +143,7 @@ cdef const char* line_end(RespParser* p, const char* data, size_t size, char mar
 cdef RespState number_line(
         RespParser* p, const char* data, size_t size, int64_t* number, const char* too_long, const char* invalid
 ) noexcept nogil:
-    """The number behind the mark at `at`, with its line end. RESP_REQUEST: `number` is set and the line is behind `at`."""
+    """Parse the number after the type mark at `at`. On RESP_REQUEST, `number` is set and `at` is past the line."""
     cdef const char* end = line_end(p, data, size, c"\r")
     cdef size_t length
     if end == NULL:
@@ -162,7 +162,7 @@ cdef RespState number_line(
 
 
 cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* limits) noexcept nogil:
-    """Split the line of words in data[0 .. end) where it stands: an unquoted word is never longer than its source."""
+    """Split the line of words in data[0 .. end) in place: an unquoted word is never longer than its source."""
     cdef size_t i = 0, begin, into
     cdef char quote
     cdef bint closed
@@ -302,7 +302,7 @@ cdef RespState resp_parse(
             return fail(p, b"Protocol error: unauthenticated multibulk length")
         p.argument_bytes = -1
         if number <= 0:
-            return RESP_REQUEST                           # an empty request: nothing to do, nothing to say
+            return RESP_REQUEST                           # an empty request has no effect and no reply
         p.arguments_left = number
     while p.arguments_left:
         state = parse_argument(p, data, size, limits, authenticated)
@@ -314,7 +314,7 @@ cdef RespState resp_parse(
 # ----------------------------------------------------------------------------------------------------------- replies
 
 cdef bint put(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
-    """Only where room was made."""
+    """The caller has reserved room."""
     if size:
         memcpy(out.data + out.size, bytes, size)
     out.size += size
@@ -322,7 +322,7 @@ cdef bint put(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
 
 
 cdef bint put_head(Vec[char]* out, char mark, int64_t number, size_t room) noexcept nogil:
-    """A mark, a number and a line end, with room for `room` more bytes behind them."""
+    """A mark, a number and a line end, with room for `room` more bytes after them."""
     if not out.reserve(out.size + room + 24):
         return False
     out.data[out.size] = mark
@@ -416,7 +416,7 @@ cdef class RequestParser:
         self.input.release()
 
     def feed(self, bytes data not None) -> list:
-        """The requests that are whole with `data`, each a list of its arguments; an empty request is an empty list.
+        """The requests that `data` completes, each a list of its arguments; an empty request is an empty list.
 
         Raises:
             ProtocolError: the requests before the fault are its `requests`.

@@ -12,7 +12,7 @@ from tenure._net.resolver cimport NAME_ADDRESSES, NAME_BYTES, Lookup, Resolver
 from tenure._net.tcp cimport SocketAddress
 
 cdef enum:
-    ROUTE_PLACES = 3
+    ROUTE_DESTINATIONS = 3
 
 cdef enum Trouble:
     TROUBLE_NONE = 0
@@ -23,7 +23,6 @@ cdef enum Trouble:
     TROUBLE_UNREACHABLE = 5     # no route to the host
     TROUBLE_TURNED_AWAY = 6     # the handshake was refused, by either side
     TROUBLE_BROKEN = 7          # the connection was closed, or broke the protocol
-    TROUBLE_KINDS = 8
 
 cdef enum RouteStep:
     ROUTE_ADDRESS = 0           # try this one
@@ -44,29 +43,29 @@ cdef struct Place:
     SocketAddress addresses[NAME_ADDRESSES]
 
 cdef struct Route:
-    Place places[ROUTE_PLACES]
+    Place destinations[ROUTE_DESTINATIONS]
     uint32_t count
     uint32_t first              # where a round begins
-    uint32_t tried              # places that this round is through with
-    uint32_t next_address       # of the present place
-    bint opened                 # the present place's addresses are being tried
+    uint32_t tried              # the destinations that this round has finished
+    uint32_t next_address       # of the current destination
+    bint opened                 # the current destination's addresses are being tried
     SocketAddress dialled       # the last one that was handed out
-    SocketAddress met_address   # where the peer was met last; outlives a change of places
+    SocketAddress met_address   # where the peer was last reached; kept when the destinations change
     Destination met
     int64_t patience_ns         # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
 
 # False when a host is empty or too long; the route is as it was.
-cdef bint route_set(Route* route, const Destination* places, uint32_t count) noexcept nogil
-cdef bint route_has(const Route* route, const Destination* places, uint32_t count) noexcept nogil
+cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil
+cdef bint route_has(const Route* route, const Destination* destinations, uint32_t count) noexcept nogil
 # Whether a name must be resolved before dialling.
 cdef bint route_needs_names(const Route* route) noexcept nogil
 # `resolver` may be null: no thread could be started.
 cdef RouteStep route_next(
     Route* route, Resolver* resolver, uint64_t peer, int64_t monotonic_ns, const SocketAddress** address) noexcept nogil
-# True when a place was waiting for this answer.
+# True if a destination was waiting for this answer.
 cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil
 cdef void route_failed(Route* route, Trouble trouble) noexcept nogil
 cdef void route_reached(Route* route) noexcept nogil
-# The connection is gone: a new round, with names looked up anew.
+# The connection is gone: start a new round, and resolve names again.
 cdef void route_lost(Route* route) noexcept nogil
 cdef Trouble trouble_of_errno(int code) noexcept nogil

@@ -35,31 +35,31 @@ cdef bint same_destination(const Destination* one, const Destination* other) noe
     return one.port == other.port and strcmp(one.host, other.host) == 0
 
 
-cdef bint route_has(const Route* route, const Destination* places, uint32_t count) noexcept nogil:
+cdef bint route_has(const Route* route, const Destination* destinations, uint32_t count) noexcept nogil:
     cdef uint32_t i
     if route.count != count:
         return False
     for i in range(count):
-        if not same_destination(&route.places[i].at, &places[i]):
+        if not same_destination(&route.destinations[i].at, &destinations[i]):
             return False
     return True
 
 
-cdef bint route_set(Route* route, const Destination* places, uint32_t count) noexcept nogil:
+cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil:
     cdef Place* place
     cdef uint32_t i
-    if count == 0 or count > ROUTE_PLACES:
+    if count == 0 or count > ROUTE_DESTINATIONS:
         return False
     for i in range(count):
-        if places[i].host[0] == 0 or memchr(places[i].host, 0, NAME_BYTES) == NULL or places[i].port == 0:
+        if destinations[i].host[0] == 0 or memchr(destinations[i].host, 0, NAME_BYTES) == NULL or destinations[i].port == 0:
             return False
-    memset(route.places, 0, sizeof(route.places))
+    memset(route.destinations, 0, sizeof(route.destinations))
     route.count = count
     route.first = 0
     rewind(route)
     for i in range(count):
-        place = &route.places[i]
-        place.at = places[i]
+        place = &route.destinations[i]
+        place.at = destinations[i]
         place.numeric = tcp_resolve(
             place.at.host, place.at.port, &place.addresses[0].storage, &place.addresses[0].bytes)
         place.count = place.numeric
@@ -69,17 +69,17 @@ cdef bint route_set(Route* route, const Destination* places, uint32_t count) noe
 cdef bint route_needs_names(const Route* route) noexcept nogil:
     cdef uint32_t i
     for i in range(route.count):
-        if not route.places[i].numeric:
+        if not route.destinations[i].numeric:
             return True
     return False
 
 
 cdef inline Place* present(Route* route) noexcept nogil:
-    return &route.places[(route.first + route.tried) % route.count]
+    return &route.destinations[(route.first + route.tried) % route.count]
 
 
 cdef bint is_ready(Route* route, Place* place, Resolver* resolver, uint64_t peer, int64_t monotonic_ns) noexcept nogil:
-    """Whether the place's addresses may be tried now; asks for them first."""
+    """Whether the destination's addresses may be tried now. Requests a lookup first."""
     if place.numeric or place.answered:
         return True
     if place.lookup == 0 and resolver != NULL:
@@ -129,8 +129,8 @@ cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
     cdef bint silent
     cdef uint32_t i
     for i in range(route.count):
-        if route.places[i].lookup == lookup.number:
-            place = &route.places[i]
+        if route.destinations[i].lookup == lookup.number:
+            place = &route.destinations[i]
     if place == NULL:
         return False
     place.lookup = 0
@@ -147,7 +147,7 @@ cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
         if not tcp_set_port(&other.storage, place.at.port):
             continue
         place.addresses[place.count] = other
-        # where it was met last comes first: an address that swallows everything costs a time-out
+        # try the last working address first: one that drops all packets costs a timeout
         if place.count and other.bytes == route.met_address.bytes and memcmp(
                 &other.storage, &route.met_address.storage, other.bytes) == 0:
             place.addresses[place.count] = place.addresses[0]
@@ -157,7 +157,7 @@ cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
 
 
 cdef void route_failed(Route* route, Trouble trouble) noexcept nogil:
-    # where an old address was tried for want of a new one, it is the name that has to be looked into
+    # if an old address was tried because the lookup failed, report the lookup as the problem
     if route.tried < route.count and not is_of_names(present(route).trouble):
         present(route).trouble = trouble
 
@@ -176,7 +176,7 @@ cdef void route_reached(Route* route) noexcept nogil:
 cdef void route_lost(Route* route) noexcept nogil:
     cdef uint32_t i
     for i in range(route.count):
-        route.places[i].answered = False
+        route.destinations[i].answered = False
     rewind(route)
 
 

@@ -10,8 +10,9 @@ from tenure._net.socket cimport (
 )
 
 cdef enum:
-    # Bytes that are not acknowledged for so long: dial anew. TCP itself would ask again after 0.2, 0.4, 0.8, ... s, so a cut
-    # that lasted for seconds would go on for as long again, while a new connection is there a second after the healing.
+    # Redial if bytes stay unacknowledged for this long. TCP retransmits with exponential backoff (0.2, 0.4, 0.8 s,
+    # ...), so an outage of some seconds would last twice as long. A new connection is ready a second after the network
+    # heals.
     USER_TIMEOUT_MS = 2000
     KEEPALIVE_IDLE_S = 5                    # a connection whose sender is gone ends after about 10 s
     KEEPALIVE_INTERVAL_S = 2
@@ -44,12 +45,15 @@ cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into
 
 
 cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
-    # what cannot be set costs speed or patience, not correctness
+    # an option that cannot be set costs time, not correctness
     setsockopt(fd, level, name, &value, sizeof(value))
 
 
 cdef void tcp_set_sending(int fd) noexcept nogil:
-    """Never idle, since hosts tell each peer their roster every two seconds: what is not acknowledged shows that it is dead."""
+    """This connection is never idle, since hosts send their roster every two seconds.
+
+    Unacknowledged data shows that it is dead.
+    """
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1)
     set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
 

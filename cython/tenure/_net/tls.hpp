@@ -11,7 +11,7 @@ constexpr int TLS_IDENTITY_BYTES = 16;
 constexpr int TLS_KEY_BYTES = 32;
 
 struct TlsSecret {
-    unsigned char identity[TLS_IDENTITY_BYTES];  // names the secret without telling it
+    unsigned char identity[TLS_IDENTITY_BYTES];  // names the secret without revealing it
     unsigned char key[TLS_KEY_BYTES];
 };
 

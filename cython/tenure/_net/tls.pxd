@@ -7,7 +7,7 @@ A context is immutable and reference-counted, and threads may share it.
 A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and
 `stream_send` are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or
 EPROTO in `errno`. The first calls do the handshake transparently. Nothing but the struct is allocated for a connection
-that says nothing, and no more than one handshake needs before the other side has proved itself.
+that sends nothing, and no more than one handshake needs before the other side has authenticated.
 """
 
 from libc.stdint cimport int32_t, uint32_t
@@ -15,7 +15,7 @@ from libc.stdint cimport int32_t, uint32_t
 from tenure._net.socket cimport MSG_NOSIGNAL, recv, send
 
 cdef enum:
-    TLS_RECORD_BYTES = 16384        # no more comes at once
+    TLS_RECORD_BYTES = 16384        # the largest record
 
 
 cdef extern from "tenure/_net/tls.hpp" namespace "tenure" nogil:
@@ -39,8 +39,8 @@ cdef enum TlsState:
     TLS_SILENT = 0                  # accepted; nothing has come yet
     TLS_SHAKING = 1
     TLS_SECURE = 2
-    TLS_ENDED = 3                   # the other side has said goodbye
-    # what failed for good, and why
+    TLS_ENDED = 3                   # the other side has closed the session
+    # permanent failures
     TLS_IN_THE_CLEAR = 4            # the other side does not speak TLS
     TLS_REFUSED = 5                 # the peer failed to authenticate
     TLS_WAS_REFUSED = 6             # the peer rejected this side's credentials
@@ -51,25 +51,25 @@ cdef struct Tls:
     TlsContext* context             # a reference of its own
     int fd
     int32_t state                   # TlsState
-    uint32_t choice                 # of a dialler: which secret it shows
+    uint32_t choice                 # for a dialler: which secret it presents
     bint dialled
-    bint heard                      # the other side has said something
+    bint heard                      # the other side has sent something
     bint reads_ahead                # one system call takes whole records, and the beginning of the next
 
 
 cdef void tls_context_release(TlsContext* context) noexcept nogil
 # Null without memory. `choice`, modulo the number of secrets, selects the one that a dialler presents.
 cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
-# One step of the handshake, at most. Afterwards `state` tells.
+# Does at most one step of the handshake. `state` has the result.
 cdef void tls_shake(Tls* tls) noexcept nogil
 cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil
-# Bytes that were taken from the socket and not handed out yet: no event will tell of them. They may be the beginning of a
-# record whose rest is to come; then the next receive says EAGAIN.
+# Bytes that were taken from the socket and not handed out yet: no event will report them. They may be the beginning of
+# a record whose rest is to come; then the next receive says EAGAIN.
 cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil
 # Off: no more is taken from the socket than the record that is being read needs. On once the connection is secure.
 cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil
-# A step waits until the socket takes more.
+# Whether a handshake step is waiting for the socket to become writable.
 cdef bint tls_wants_writable(const Tls* tls) noexcept nogil
 # Whether `context` would still accept this connection's credentials.
 cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept nogil
@@ -92,13 +92,15 @@ cdef inline ssize_t stream_send(int fd, Tls* tls, const void* bytes, size_t coun
 
 
 cdef inline bint stream_drained(const Tls* tls, size_t count, size_t room) noexcept nogil:
-    """Whether a receive that gave `count` of `room` bytes has left nothing, but for what an event will tell of."""
+    """Whether a receive that returned `count` of `room` bytes has drained the stream, so that more input raises an
+    event.
+    """
     if tls == NULL:
         return count < room
     return count < TLS_RECORD_BYTES and not tls_holds_bytes(tls)
 
 
 cdef class SecureContext:
-    """A context as Python hands it on; it has a reference of its own."""
+    """The Python handle of a context. It holds one reference."""
     cdef TlsContext* c
     cdef int fail(self, str what) except -1

@@ -28,11 +28,11 @@ import os
 from tenure.errors import CredentialsError
 
 cdef enum:
-    ALERT = 0x15                    # first bytes of what a TLS speaker says first
+    ALERT = 0x15                    # the first byte of a TLS connection is one of these
     HANDSHAKE = 0x16
     UNEXPECTED_END = 294            # a reason of OpenSSL 3; before, the same is a failed system call
     SESSIONS_BYTES = 6
-    MOST_BYTES = 1 << 30            # at once: the library counts in int
+    MOST_BYTES = 1 << 30            # per call: the library's counts are ints
 
 cdef const unsigned char* CIPHER = b"\x13\x01"            # TLS_AES_128_GCM_SHA256, for members with a secret
 # An external key counts as a session, and a side that verifies its peer resumes sessions only within a named context.
@@ -46,7 +46,7 @@ KEY_BYTES = TLS_KEY_BYTES
 # ---- secrets: what OpenSSL asks for during a handshake
 
 cdef void* session_of(void* ssl, const TlsSecret* secret) noexcept nogil:
-    """The secret in the form that the library takes; it becomes the library's. Null without memory."""
+    """Convert the secret to a session, which the library then owns. Null without memory."""
     cdef void* session = openssl().SSL_SESSION_new()
     if session == NULL:
         return NULL
@@ -107,7 +107,7 @@ cdef class SecureContext:
         tls_context_release(self.c)
 
     cdef int fail(self, str what) except -1:
-        """Raise what the library says."""
+        """Raise the library's error."""
         cdef const char* reason = openssl().ERR_reason_error_string(openssl().ERR_peek_error())
         openssl().ERR_clear_error()
         raise CredentialsError(what if reason == NULL else f"{what}: {reason.decode(errors='replace')}")
@@ -136,7 +136,7 @@ cdef SecureContext new_context(long version, long modes):
 
 
 def secret_context(list secrets not None) -> SecureContext:
-    """For members that share secrets: (identity, key) of each that is accepted; the first is shown first."""
+    """For members that share secrets: (identity, key) of each that is accepted; the first is presented first."""
     cdef SecureContext made = new_context(TLS1_3_VERSION, 0)
     cdef TlsSecret* secret
     cdef bytes identity, key
@@ -160,7 +160,7 @@ def secret_context(list secrets not None) -> SecureContext:
 cdef int load_certificate(SecureContext made, str certificate, str key) except -1:
     cdef bytes certificate_path = os.fsencode(certificate), key_path = os.fsencode(key)
     if not openssl().SSL_CTX_use_certificate_chain_file(made.c.context, certificate_path):
-        made.fail(f"{certificate} holds no certificate that can be used")
+        made.fail(f"{certificate} contains no usable certificate")
     if not openssl().SSL_CTX_use_PrivateKey_file(made.c.context, key_path, SSL_FILETYPE_PEM):
         made.fail(f"{key} holds no key for {certificate} that can be used without a password")
     if not openssl().SSL_CTX_check_private_key(made.c.context):
@@ -179,7 +179,7 @@ def member_context(str certificate not None, str key not None, str authority not
 
 
 def server_context(str certificate not None, str key not None) -> SecureContext:
-    """For a server whose clients prove themselves otherwise."""
+    """For a server whose clients authenticate in another way."""
     cdef SecureContext made = new_context(TLS1_2_VERSION, SSL_MODE_RELEASE_BUFFERS)
     load_certificate(made, certificate, key)
     openssl().SSL_CTX_set_verify(made.c.context, SSL_VERIFY_NONE, NULL)
@@ -277,10 +277,11 @@ cdef void tls_shake(Tls* tls) noexcept nogil:
     if result != 1:
         judge(tls, result)
     elif tls.context.secrets_count and not openssl().SSL_session_reused(tls.ssl):
-        tls.state = TLS_REFUSED                           # by whatever way, but not by the secret
+        tls.state = TLS_REFUSED                           # the handshake succeeded without using the secret
     else:
         tls.state = TLS_SECURE
-        tls_read_ahead(tls, True)       # not before: no event would tell of what came with the end of the handshake
+        # Not earlier: no event would report data that arrived with the end of the handshake.
+        tls_read_ahead(tls, True)
 
 
 cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil:
@@ -303,7 +304,7 @@ cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil:
 
 
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil:
-    """After EAGAIN the next call has to begin with the same bytes, wherever they stand then."""
+    """After EAGAIN, the next call must begin with the same bytes. They may have moved."""
     cdef int sent
     if tls.state != TLS_SECURE and tls.state != TLS_ENDED:
         return fail_with(EAGAIN if tls.state < TLS_SECURE else EPROTO)
@@ -323,7 +324,7 @@ cdef bint tls_wants_writable(const Tls* tls) noexcept nogil:
 cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept nogil:
     cdef uint32_t i
     if tls.context.secrets_count == 0 and context.secrets_count == 0:
-        return True                                       # certificates are judged when they are shown
+        return True                                       # certificates are only checked during the handshake
     for i in range(context.secrets_count):
         if tls.context.secrets_count and memcmp(
                 context.secrets[i].key, tls.context.secrets[tls.choice].key, TLS_KEY_BYTES) == 0:

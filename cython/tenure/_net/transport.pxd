@@ -5,8 +5,8 @@ reads. So each pair of hosts has two connections, and neither side has to agree 
 connection carries frames (`frame.pxd`): a handshake (`handshake.pxd`), then messages (`message_codec.pxd`).
 
 The transport owns its sockets, buffers and peers; the epoll descriptor is the caller's. It promises nothing about delivery: a
-message whose peer is not connected, or that does not fit its peer's queue, is dropped, counted and reported once per spell of
-trouble. It never blocks, starts no thread, and allocates nothing that a stranger's bytes ask for.
+message whose peer is not connected, or that does not fit its peer's queue, is dropped, counted and reported once per
+outage. It never blocks, starts no thread, and allocates nothing that a stranger's bytes ask for.
 
 A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
 (`introduced`). So a member can rejoin even if all members that it knew were replaced.
@@ -19,7 +19,7 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from tenure._net.route cimport Destination, Route
 from tenure._net.tls cimport TlsContext
-# Callers have these from here.
+# Re-exported for callers.
 from tenure._net.transport_state cimport (
     CLOSE_REASONS, TRANSPORT_TOKEN_TAG, PeerStatistics, Transport, TransportCallbacks, TransportConfig, TransportStatistics,
 )
@@ -27,10 +27,11 @@ from tenure._raft.types cimport Message
 
 # Listens. Null with an errno in `error`.
 cdef Transport* transport_open(const TransportConfig* config, const TransportCallbacks* callbacks, int* error) noexcept nogil
-# Where it may be found, by numeric addresses or names. 0, EEXIST, EINVAL or ENOMEM. It is dialled at the next tick.
-cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil
+# Adds a peer with its numeric addresses or names. 0, EEXIST, EINVAL or ENOMEM. It is dialled at the next tick.
+cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* destinations, uint32_t count) noexcept nogil
 # Updates a peer's addresses. An open connection is kept; they apply to the next dial. 0, ENOENT or EINVAL.
-cdef int transport_set_peer_places(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil
+cdef int transport_set_peer_destinations(
+        Transport* t, uint64_t id, const Destination* destinations, uint32_t count) noexcept nogil
 # Where the peer is dialled and why that fails, until the transport is called again. Null: no such peer.
 cdef const Route* transport_route(Transport* t, uint64_t id) noexcept nogil
 # Closes both connections and forgets the peer, its incarnation included. 0 or ENOENT.
@@ -50,7 +51,7 @@ cdef void transport_flush(Transport* t) noexcept nogil
 cdef bint transport_on_event(Transport* t, uint64_t token, uint32_t events) noexcept nogil
 # Reconnects, handshake time-outs; called about every 10 ms.
 cdef void transport_tick(Transport* t, int64_t monotonic_ns) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none as things stand.
+# The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none is needed now.
 cdef int64_t transport_due_ns(const Transport* t) noexcept nogil
 # False: no such peer.
 cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil

@@ -56,11 +56,12 @@ from tenure._net.transport_state cimport (
 from tenure._raft.types cimport Message, message_release
 
 cdef enum:
-    HANDSHAKE_FRAME_BYTES = 256             # all that a connection may send at once before it shook hands
+    # The largest frame that a connection may send before its handshake is complete.
+    HANDSHAKE_FRAME_BYTES = 256
     INTRODUCTION_BYTES = 96 * 1024          # limit of the one frame that an unknown host may send
     READ_BYTES_PER_EVENT = 256 * 1024       # fairness: the rest waits for the next pass
     READ_CHUNK_BYTES = 64 * 1024
-    KEPT_BYTES = 1024 * 1024                # an empty buffer that is larger is given back
+    KEPT_BYTES = 1024 * 1024                # an empty buffer above this size is freed
     HANDSHAKE_TIMEOUT_NS = 2000 * 1000 * 1000
     TLS_FIRST_BYTE = 0x16                   # the first byte of a TLS handshake
 
@@ -108,7 +109,7 @@ cdef void on_message(Transport* t, Connection* c, const Frame* frame, int64_t no
 
 cdef void on_frame(Transport* t, Connection* c, const Frame* frame, int64_t now_ns) noexcept nogil:
     if c.state == OPEN:
-        if frame.type == FRAME_REFUSED:     # what this host said of itself in its WELCOME, or in its introduction
+        if frame.type == FRAME_REFUSED:     # the peer refuses this host's WELCOME or its introduction
             on_refused(t, c, frame)
             return
         if frame.type == FRAME_MESSAGE and not c.dialled:
@@ -220,7 +221,7 @@ cdef void write_output(Transport* t, Connection* c) noexcept nogil:
                 connection_close(t, c, CLOSE_ERROR)
             return
         buffer_consume(&c.output, count)
-    c.peer.reported = c.peer.report_due     # what is not told yet still has to be; else the trouble is over
+    c.peer.reported = c.peer.report_due     # a pending report must still be made; otherwise the trouble is over
     want_writable(t, c, False)
 
 
@@ -253,7 +254,7 @@ cdef int listen_on(Transport* t, const TransportConfig* config) noexcept nogil:
     bytes = sizeof(address)
     if getsockname(t.listen_fd, <sockaddr*>&address, &bytes) != 0:
         return errno
-    # the port stands at the same place in both families
+    # the port has the same offset in both address families
     t.port = ntohs((<sockaddr_in*>&address).sin_port)
     return 0 if watch(t, EPOLL_CTL_ADD, t.listen_fd, token_of(0, LISTENER_SLOT), EPOLLIN) else errno
 
@@ -285,7 +286,7 @@ cdef Transport* transport_open(const TransportConfig* config, const TransportCal
     return t
 
 
-cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil:
+cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* destinations, uint32_t count) noexcept nogil:
     cdef Peer* peer
     if id == 0 or id == t.identity.from_:
         return EINVAL
@@ -297,7 +298,7 @@ cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* places
     peer.id = id
     peer.backoff_ns = BACKOFF_START_NS
     peer.statistics.since_ns = clock_monotonic_ns()
-    if not route_set(&peer.route, places, count):
+    if not route_set(&peer.route, destinations, count):
         free(peer)
         return EINVAL
     if not t.peers.push(peer):
@@ -306,14 +307,15 @@ cdef int transport_add_peer(Transport* t, uint64_t id, const Destination* places
     return 0
 
 
-cdef int transport_set_peer_places(Transport* t, uint64_t id, const Destination* places, uint32_t count) noexcept nogil:
+cdef int transport_set_peer_destinations(
+        Transport* t, uint64_t id, const Destination* destinations, uint32_t count) noexcept nogil:
     cdef Peer* peer = find_peer(t, id)
     if peer == NULL:
         return ENOENT
     enter(t)
     if peer.outbound != NULL and peer.outbound.state != OPEN:
         connection_close(t, peer.outbound, CLOSE_LOCAL)
-    if route_set(&peer.route, places, count):
+    if route_set(&peer.route, destinations, count):
         redial_soon(peer)
         leave(t)
         return 0

@@ -29,16 +29,16 @@ cdef enum CloseReason:
     CLOSE_TIMEOUT = 13          # the handshake took too long
     CLOSE_REFUSED = 14          # the handshake was refused, by either side
     CLOSE_SUPERSEDED = 15       # a later connection, or a later start, of the same peer took its place
-    CLOSE_CROWDED = 16          # too many connections that have not shaken hands
+    CLOSE_CROWDED = 16          # too many connections have not completed their handshake
     CLOSE_MEMORY = 17
-    CLOSE_LOCAL = 18            # this host wanted it: new address, peer removed, transport closed
+    CLOSE_LOCAL = 18            # closed by this host: new address, peer removed, transport closed
     CLOSE_INTRODUCED = 19       # an unknown host has sent its roster
     CLOSE_REASONS = 20
 
 cdef struct TransportCallbacks:
     void* context
-    # A whole message of a peer that shook hands. `now_ns`: a reading of the lease clock taken after its last byte was read.
-    # The callee keeps references of its own; the caller releases the message.
+    # A complete message from an authenticated peer. `now_ns`: a reading of the lease clock taken after its last byte
+    # was read. The callee keeps references of its own; the caller releases the message.
     void (*deliver)(void* context, uint32_t group, Message* message, int64_t now_ns) noexcept nogil
     # The connection to a peer broke, or its queue overflowed: what was sent may be lost.
     void (*unreachable)(void* context, uint64_t peer) noexcept nogil
@@ -48,7 +48,8 @@ cdef struct TransportCallbacks:
 
     # A dialled peer has answered; the next frame sent is the first that it receives. May be null.
     void (*connected)(void* context, uint64_t peer) noexcept nogil
-    # The first data of a host of this cluster that is no peer here; its connection ends behind it. Null: strangers are refused.
+    # The first data from a host of this cluster that is not a peer; its connection is then closed. Null: such hosts are
+    # refused.
     void (*introduced)(void* context, uint64_t host, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
     # A handshake with `host` was refused, `here` or there; it was meant for `to`. 0: the host did not identify itself.
     # May be null.
@@ -76,7 +77,7 @@ cdef struct PeerStatistics:
 
 cdef struct TransportStatistics:
     uint64_t accepted                   # connections
-    uint64_t unauthenticated            # connections now open that have not shaken hands
+    uint64_t unauthenticated            # open connections that have not completed their handshake
     uint64_t closed[CLOSE_REASONS]
     uint64_t refused[REFUSAL_CODES]     # handshakes that this host refused
     uint64_t was_refused[REFUSAL_CODES] # and those that were refused to it
@@ -87,7 +88,7 @@ cdef enum ConnectionState:
     CONNECTING = 0              # dialled; TCP is not established yet
     SHAKING = 1
     OPEN = 2
-    INTRODUCING = 3             # a stranger's, accepted: one frame of data, and no more
+    INTRODUCING = 3             # accepted from an unknown host, which may send one frame of data
     SECURING = 4                # in the TLS handshake; SHAKING comes next
 
 cdef struct Peer:
@@ -98,7 +99,7 @@ cdef struct Peer:
     Incarnation incarnation
     int64_t dial_at_ns
     int64_t backoff_ns
-    uint32_t secret             # which one is shown to it; the next after each refusal
+    uint32_t secret             # which secret is presented to it; the next after each refusal
     bint reported               # trouble was reported and is not over
     bint report_due
     bint was_connected
@@ -113,8 +114,8 @@ cdef struct Connection:
     uint32_t slot
     uint64_t token
     uint64_t missing_bytes      # of the frame that has begun
-    int64_t since_ns            # opened, or, once OPEN, shook hands
-    Peer* peer                  # null until an accepted connection shook hands
+    int64_t since_ns            # when it was opened or, once OPEN, when its handshake ended
+    Peer* peer                  # null until an accepted connection has completed its handshake
     uint64_t stranger_id        # while INTRODUCING
     Tls* tls                    # null: in the clear
     Buffer input
@@ -128,7 +129,7 @@ cdef struct Transport:
     uint64_t max_queued_bytes
     int64_t handshake_timeout_ns
     TlsContext* tls             # null: in the clear
-    int64_t strangers_ns        # spent on shaking hands with strangers since the last flush
+    int64_t strangers_ns        # time spent on handshakes with unknown hosts since the last flush
     int epoll_fd
     int listen_fd
     Resolver* resolver          # null until a name is to be looked up

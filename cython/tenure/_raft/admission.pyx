@@ -112,7 +112,7 @@ cdef void note_lost_disk(Raft* r) noexcept nogil:
         become_follower(r, r.term, NO_MEMBER)
 
 
-cdef void confess(Raft* r, const Message* m) noexcept nogil:
+cdef void report_lost_disk(Raft* r, const Message* m) noexcept nogil:
     """Report the lost disk, at the request's term regardless of this member's own."""
     cdef MessageType type = MSG_APP_RESP
     cdef Message* reply
@@ -159,7 +159,7 @@ cdef int admission_judge(Raft* r, const Message* m, bint* done) noexcept nogil:
             note_lost_disk(r)
     elif raft_is_blank(r) and expects_a_voter(r, m) and guard_on(r.config.guards_off, GUARD_LOST_DISK):
         note_lost_disk(r)
-        confess(r, m)
+        report_lost_disk(r, m)
         return r.failed
     if (is_vote or is_vote_reply) and m.term >= r.term:
         note_word(r, m.word_term, m.word_index)

@@ -5,7 +5,7 @@
 
 An empty payload (of kind ENTRY_CONF_CHANGE_V2) leaves the joint configuration: it can never be refused for its size.
 Decoding trusts nothing and allocates nothing. Every member must read the same change out of the same bytes, so what a member
-cannot read (a later version, a damaged payload) fails it: it must not guess, and must not go on without.
+cannot read (a later version, a damaged payload) fails it: it must not guess, and must not skip it.
 """
 
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t

@@ -1,8 +1,8 @@
 """Elections (Raft, section 5.2; pre-vote: Ongaro's dissertation, section 9.6; check-quorum and stickiness: section 6.2).
 
 Every change of role goes through `reset`, whose first act on a leader is to withdraw its lease: word, then role, then any vote
-or reply (lease rule 8). A promise outranks everything here: until it has passed this member grants no vote and no pre-vote
-and starts no campaign, whatever asked for it, and the refusal changes neither term nor timer.
+or reply (lease rule 8). A promise overrides everything here: until it has passed this member grants no vote and no
+pre-vote and starts no campaign, whatever asked for it, and the refusal changes neither term nor timer.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -150,7 +150,7 @@ cdef void become_leader(Raft* r) noexcept nogil:
     lease_open(r)
     if r.config.found_by_all and found_group(r):
         return
-    # Whatever a predecessor left in the log may be a change: none may follow before all of it is applied here.
+    # The inherited log may contain a membership change, so none may be proposed until all of it is applied here.
     r.pending_change_index = log_last_index(&r.log)
     if append_entries(r, &empty, 1, ENTRY_NORMAL) == OK:
         r.own_term_index = log_last_index(&r.log)
@@ -190,7 +190,7 @@ cdef void request_votes(Raft* r, uint64_t id, bint pre) noexcept nogil:
         m.log_term = log_last_term(&r.log)
         m.release_term = r.release_term
         if founding:
-            m.nonce = r.config.nonce    # of the group to be, echoed by each voter that agrees
+            m.nonce = r.config.nonce    # the future group's nonce, echoed by each voter that agrees
             m.founders = founders_digest(&r.configuration)
 
 

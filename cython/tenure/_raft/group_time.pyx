@@ -24,8 +24,8 @@ from tenure._raft.state cimport GroupTime, Progress, Raft
 from tenure._raft.types cimport MAX_MEMBERS, Message
 
 cdef enum:
-    LEAST_DRIFT = 1024              # clocks that are said to run alike still drift apart by one part in so many
-    FRESH_NS = 10000000000          # what another member's clocks said longer ago does not count
+    LEAST_DRIFT = 1024              # even clocks that are configured as exact drift apart by one part in this many
+    FRESH_NS = 10000000000          # older readings of another member's clocks are ignored
 
 cdef int64_t LATEST_NS = 0x7000000000000000     # in the year 2225: sums with a time below it cannot overflow
 
@@ -63,7 +63,7 @@ cdef void time_heard(Raft* r, const Message* m) noexcept nogil:
     cdef GroupTime* t = &r.time
     cdef int64_t ahead_ns, drift_ns, elapsed_ns
     if not is_possible(m.time_ns) or r.now_ns <= 0:
-        return              # the leader does not know it yet, or is of a build that does not tell it
+        return              # the leader does not know it yet, or its build does not send it
     ahead_ns = m.time_ns - r.now_ns
     if t.known and t.term == m.term and t.heard_ns <= r.now_ns:
         elapsed_ns = r.now_ns - t.heard_ns
@@ -137,7 +137,7 @@ cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t 
     if now_ns <= 0:
         return
     if not r.time.known and not time_of_others(r, now_ns, &r.time.ahead_ns):
-        # Voters of an older build do not tell their wall clocks: then those that are known have to do.
+        # Voters of an older build do not send their wall clocks, so the known ones must suffice.
         count = walls_known(r, now_ns, ahead_ns)
         r.time.ahead_ns = (ahead_ns[(count - 1) // 2] if count else 0) - offset_ns
     r.time.known = True

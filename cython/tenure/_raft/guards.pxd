@@ -1,5 +1,6 @@
-"""Names of the guards that the proof build can switch off, one bit each, numbered as the hazards of the lease contract; those
-of a leader that decides (H in docs/lease-safety.md, S in docs/design/0007-evaluation.md) from 40 on."""
+"""The guards that the proof build can switch off, one bit each. They are numbered like the hazards in
+docs/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at 41.
+"""
 
 from libc.stdint cimport uint64_t
 
@@ -14,7 +15,7 @@ cdef enum Guard:
     GUARD_FRESH_CLOCK = 8           # H08: the promise starts at a reading taken after receipt (host's side)
     GUARD_RATE = 10                 # H10: a peer whose clock rate contradicts the bound is not counted
     GUARD_CHECK_EVERY_READ = 11     # H11: one check serves one call (reader's side)
-    GUARD_NOBODY_AHEAD = 12         # H12: no commit index above the leader's applied index leaves it
+    GUARD_NONE_AHEAD = 12         # H12: no commit index above the leader's applied index leaves it
     GUARD_OWN_TERM = 13             # H13: an entry of the own term is applied first
     GUARD_SOLE_VOTER = 14           # H14: "sole voter" means this member, and no outgoing half
     GUARD_REMOVED_LEADER = 15       # H15: a removed or demoted leader has no lease, its own acknowledgement no longer counts
@@ -28,7 +29,7 @@ cdef enum Guard:
     GUARD_STALL = 26                # H26: a leader whose disk stalls gives up (host's side)
     GUARD_ACKNOWLEDGEMENT = 27      # H27: replies to votes promise nothing
     GUARD_FOUNDED_BY_ALL = 32       # H32: the first election needs every founder
-    GUARD_NONCE = 33                # H33: a group begun anew is another one, although it bears the same name
+    GUARD_NONCE = 33                # H33: a group that was founded again is a different group, despite its name
     GUARD_LOST_DISK = 34            # H34: a voter that has neither voted nor stored anything takes no part
     GUARD_INHERITED = 41            # S01: nothing is evaluated before what was inherited is applied
     GUARD_REFUSED = 44              # S04: what the log did not take is forgotten

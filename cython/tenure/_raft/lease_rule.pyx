@@ -205,7 +205,7 @@ cdef int64_t reached(Raft* r, const uint64_t* voters, int32_t count) noexcept no
     cdef Progress* p
     cdef int32_t i
     if not guard_on(r.config.guards_off, GUARD_REMOVED_LEADER) and not ids_contain(voters, count, r.config.id):
-        # proof build, H15 switched off: this member takes itself for one voter more
+        # proof build, H15 switched off: this member counts itself as an extra voter
         for i in range(count):
             p = progress_of(r, voters[i])
             until[i] = 0 if p == NULL else p.lease_until_ns
@@ -255,7 +255,7 @@ cdef bint contains_self(const Raft* r, const Configuration* c) noexcept nogil:
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil:
     """A lease computed for one set of voters is not valid for another: start a new generation without one (H16).
 
-    A leader that will be no voter has had its last lease of this term (H15).
+    A leader that will not be a voter has had its last lease of this term (H15).
     """
     if r.role != LEADER:
         return

@@ -94,7 +94,7 @@ cdef int log_truncate(RaftLog* log, uint64_t last) noexcept nogil:
 
 cdef int log_commit_to(RaftLog* log, uint64_t index) noexcept nogil:
     if index > log_last_index(log):
-        return ERR_INVARIANT  # a leader says that this member stored what it has not: its disk lost acknowledged entries
+        return ERR_INVARIANT  # a leader claims that this member stored entries that it lacks: its disk lost them
     log.committed = max(log.committed, index)
     return OK
 

@@ -175,7 +175,7 @@ cdef bint is_demoted(const Raft* r) noexcept nogil:
 
 
 cdef void abort_transfer(Raft* r) noexcept nogil:
-    """The transferee is no voter any more. Once TimeoutNow is out, the way back is the next term (H03)."""
+    """The transferee is no longer a voter. If TimeoutNow was already sent, only a new term cancels it (H03)."""
     if r.transferee != NO_MEMBER and not is_voter(r, r.transferee) and not r.transfer_sent:
         r.transferee = NO_MEMBER
 
@@ -242,7 +242,7 @@ cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil:
 
 
 cdef void leave_joint(Raft* r) noexcept nogil:
-    """Leave a joint configuration that wants to be left. Tried again at every apply while a transfer is in the way."""
+    """Leave a joint configuration that has auto-leave set. Retried at every apply while a transfer prevents it."""
     if not r.configuration.auto_leave or r.log.applied < r.pending_change_index or r.transferee != NO_MEMBER:
         return
     if progress_of(r, r.config.id) != NULL:
@@ -270,7 +270,7 @@ cdef void membership_on_reply(Raft* r) noexcept nogil:
 
 
 cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil:
-    cdef Configuration nobody
+    cdef Configuration empty
     if r.failed != OK:
         return r.failed
     if id == NO_MEMBER or not raft_is_blank(r):
@@ -280,8 +280,8 @@ cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil:
     r.config.id = id
     r.vote = NO_MEMBER                      # that vote belonged to the old id, which never votes again
     r.word_term = r.word_index = 0
-    memset(&nobody, 0, sizeof(nobody))
-    if not adopt(r, &nobody, 0):
+    memset(&empty, 0, sizeof(empty))
+    if not adopt(r, &empty, 0):
         fail(r, ERR_MEMORY)
     return r.failed
 

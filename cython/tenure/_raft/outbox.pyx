@@ -10,7 +10,7 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._raft.group_time cimport raft_time_ns, wall_to_tell
-from tenure._raft.guards cimport GUARD_NOBODY_AHEAD, guard_on
+from tenure._raft.guards cimport GUARD_NONE_AHEAD, guard_on
 from tenure._raft.lease_rule cimport fail
 from tenure._raft.log cimport log_term
 from tenure._raft.progress cimport progress_of
@@ -32,9 +32,9 @@ from tenure._raft.types cimport (
 
 
 cdef void identify(Raft* r, Message* message) noexcept nogil:
-    """Whose group it is, and what this member remembers of the receiver (lease rules 9 to 12).
+    """Fill in the sender's group, and what this member remembers of the receiver (lease rules 9 to 12).
 
-    A leader goes by what it was told in this term: nothing of that can have been overwritten since.
+    A leader uses the acknowledgements of this term, which cannot have been overwritten.
     """
     cdef const Progress* p = progress_of(r, message.to)
     message.nonce = r.group_nonce
@@ -94,7 +94,7 @@ cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) no
 
 cdef uint64_t commit_to_tell(const Raft* r) noexcept nogil:
     """With leases on, no member learns of a commit that the leader has not applied (rule 6)."""
-    if tells_applied_only(r) and guard_on(r.config.guards_off, GUARD_NOBODY_AHEAD):
+    if tells_applied_only(r) and guard_on(r.config.guards_off, GUARD_NONE_AHEAD):
         return min(r.log.committed, r.log.applied)
     return r.log.committed
 

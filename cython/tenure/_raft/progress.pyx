@@ -55,7 +55,8 @@ cdef bint add_missing(
             return False
         for at in range(all.size if all.size > before else 0):
             if all.data[at].id == ids[i]:
-                all.data[at].recent_active = True   # else a check of the quorum could depose its leader before it has spoken
+                # Otherwise a quorum check could depose the leader before this member has replied.
+                all.data[at].recent_active = True
     return True
 
 
@@ -144,7 +145,7 @@ cdef void enter(Progress* p, int state) noexcept nogil:
 
 
 cdef void become_probe(Progress* p) noexcept nogil:
-    # A member that was sent a snapshot is probed right behind it, even if its reply was lost.
+    # A member that was sent a snapshot is probed right after it, even if its reply was lost.
     cdef uint64_t next = max(p.match + 1, p.pending_snapshot + 1) if p.state == SNAPSHOT else p.match + 1
     enter(p, PROBE)
     p.next = next

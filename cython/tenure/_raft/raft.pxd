@@ -11,10 +11,10 @@ A function that returns a Code leaves the member unchanged unless it returns OK;
 
 Members: a new member starts with an empty configuration and waits for the log; a leader learns of it by applying the
 change that adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host
-connects to every member of the configuration and goes on receiving from every host that connects: a newcomer hears its
-leader before it knows any configuration, a dropped member is told so in one heartbeat more. A leader that applied its own
-removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its host
-should run on until then.
+connects to every member of the configuration and keeps receiving from every host that connects: a newcomer hears its
+leader before it knows any configuration, and a removed member is told in one last heartbeat. A leader that applied its
+own removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its
+host should keep running until then.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -85,9 +85,9 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 # be read (a later version, damage); the member has failed.
 cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noexcept nogil
 # A snapshot of the state machine at `index` <= applied is durable; from now on it is what lagging members are sent.
-# `configuration` is the one at `index`; null = the present one (ERR_UNAVAILABLE when that is of a later index).
+# `configuration` is the one at `index`; null = the current one (ERR_UNAVAILABLE when that is of a later index).
 cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
-# Drops the entries up to and with `index` <= the latest snapshot's.
+# Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil
 cdef uint64_t raft_last_index(const Raft* r) noexcept nogil
 # Fails the member from outside (storage, state machine): word cleared, pending reads answered in the next Ready.

@@ -343,7 +343,7 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
         if reads_add(r, m.read_id, m.from_) != OK:
             refuse_remote_read(r, m)
     elif m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP:
-        # A vote is no promise, however late it comes.
+        # A vote is not a promise, however late it arrives.
         if not m.reject and not guard_on(r.config.guards_off, GUARD_ACKNOWLEDGEMENT):
             lease_on_vote(r, p)
 
@@ -419,7 +419,7 @@ cdef void raft_beat_along(Raft* r) noexcept nogil:
 
 
 cdef bint is_alone(const Raft* r) noexcept nogil:
-    """No other voter, nor a change in this log that may have brought one: there is no leader to wait for."""
+    """There is no other voter, and no change in this log may have added one, so there is no leader to wait for."""
     cdef const Configuration* c = &r.configuration
     cdef const Entry* entry
     cdef uint64_t index = max(r.log.applied, r.log.offset, r.configuration_index) + 1
@@ -480,8 +480,8 @@ cdef void tick_leader(Raft* r) noexcept nogil:
             r.transfer_sent = False
     if r.heartbeat_elapsed >= r.config.heartbeat_ticks:
         r.heartbeat_elapsed = 0
-        # The latest round rides along: a lost heartbeat of it delays its reads by one interval at most. It may be repeated
-        # because it was minted before, but a read that joins later needs a later round.
+        # Heartbeats repeat the latest round: a lost heartbeat of it delays its reads by one interval at most. It may be
+        # repeated because it was started earlier, but a read that joins later needs a later round.
         broadcast_heartbeat(r, r.round)
         freshness_confirm(r)    # a sole voter gets no replies
     lease_update(r)
@@ -779,7 +779,7 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
         return r.failed
     take_clock(r, now_ns)
     while done < r.writes.size and r.writes.data[done].number <= number:
-        # A write of an earlier term may be one that was overwritten since: the first one of this term speaks for it too.
+        # A write of an earlier term may have been overwritten since. The first write of this term acknowledges it too.
         if r.writes.data[done].term == r.term:
             r.log.stable = max(r.log.stable, r.writes.data[done].last)
         r.promise_bound_durable_ns = r.writes.data[done].promise_bound_ns
@@ -820,7 +820,8 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil:
     if index <= r.log.applied:
         return OK
     if index > r.log.applying or (index >= r.change_handed and r.change_handed > r.configuration_index):
-        raft_fail(r, ERR_INVARIANT)  # what was not handed out, or a change that the configuration has not followed
+        # An index that was not handed out, or a change that was not applied to the configuration.
+        raft_fail(r, ERR_INVARIANT)
         return ERR_INVARIANT
     if r.uncommitted_bytes:
         for i in range(max(r.log.applied, r.log.offset) + 1, index + 1):

@@ -1,4 +1,4 @@
-"""ReadIndex (Ongaro's dissertation, section 6.4), with rounds minted by the leader.
+"""ReadIndex (Ongaro's dissertation, section 6.4), with rounds numbered by the leader.
 
 A read notes the commit index at its receipt and the round that will confirm it. A round is a broadcast of heartbeats that
 carry its number; an acknowledgement of round n proves that its sender had not followed a later leader when it answered, which
@@ -15,7 +15,7 @@ holder cannot (H12).
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
-from tenure._raft.guards cimport GUARD_NOBODY_AHEAD, GUARD_OPEN_ROUND, GUARD_OWN_ROUND, guard_on
+from tenure._raft.guards cimport GUARD_NONE_AHEAD, GUARD_OPEN_ROUND, GUARD_OWN_ROUND, guard_on
 from tenure._raft.lease_rule cimport fail, is_sole_voter
 from tenure._raft.outbox cimport broadcast_heartbeat, outbox
 from tenure._raft.progress cimport progress_of
@@ -79,7 +79,7 @@ cdef bint may_answer(const Raft* r, const PendingRead* read) noexcept nogil:
         read.from_ == r.config.id
         or not tells_applied_only(r)
         or read.index <= r.log.applied
-        or not guard_on(r.config.guards_off, GUARD_NOBODY_AHEAD)
+        or not guard_on(r.config.guards_off, GUARD_NONE_AHEAD)
     )
 
 

@@ -102,8 +102,9 @@ cdef int append_entries(Raft* r, Blob** payloads, size_t count, uint8_t kind) no
             if payloads[i].size > r.config.max_entry_bytes:
                 return ERR_TOO_LARGE
             size += payloads[i].size
-    # An empty payload is always let through: the entry that opens a term must never be refused. Neither is the first entry
-    # of an empty window, however large: it could never be accepted otherwise. A host's own may be what the window waits for.
+    # An empty payload is always accepted: the entry that opens a term must never be refused. Neither may the first
+    # entry of an empty window, however large: it could never be accepted otherwise. Nor may a host's own entry, which
+    # the window may be waiting for.
     if size and kind != ENTRY_HOST and r.uncommitted_bytes and r.uncommitted_bytes + size > r.config.max_uncommitted_bytes:
         return ERR_OVERLOADED
     for i in range(count):
@@ -154,8 +155,8 @@ cdef bint maybe_send_append(Raft* r, Progress* p, bint even_if_empty) noexcept n
         return False
     if not log_term(&r.log, previous, &previous_term):
         return send_snapshot(r, p)
-    # Into a full window only an empty append goes: if every append in it was lost, this one is rejected or acknowledged and
-    # either frees the window.
+    # Only an empty append is sent into a full window: if every append in it was lost, this one is rejected or
+    # acknowledged and either frees the window.
     last = previous
     if p.state != REPLICATE or not window_full(p, r.config.max_inflight_messages, r.config.max_inflight_bytes):
         last = log_last_index(&r.log)
@@ -205,7 +206,7 @@ cdef bint can_bump_commit(const Raft* r, const Progress* p) noexcept nogil:
 
 
 cdef void tell_commit(Raft* r) noexcept nogil:
-    """The commit index that may be told has grown: tell it to every member that can use it."""
+    """The commit index that may be announced has grown: send it to every member that can use it."""
     cdef size_t i
     for i in range(r.progress.size):
         if r.progress.data[i].id != r.config.id and can_bump_commit(r, &r.progress.data[i]):
@@ -378,7 +379,9 @@ cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
-    """Something of the leader's log is here now: this member belongs to its group, and has the founders' configuration."""
+    """This log now has entries from the leader, so this member belongs to its group and has the founders'
+    configuration.
+    """
     cdef Configuration founders
     if not r.config.found_by_all:
         return
@@ -460,7 +463,8 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil:
     if admit_gap(r, m):
         return
     if r.config.found_by_all:
-        commit = min(commit, log_last_index(&r.log))    # told to a dropped member, whose disk may be another by now
+        # Sent to a removed member, whose disk may have been replaced by now.
+        commit = min(commit, log_last_index(&r.log))
     if log_commit_to(&r.log, commit) != OK:
         fail(r, ERR_INVARIANT)
         return

@@ -182,7 +182,7 @@ cdef struct Raft:
     Vec[Vote] votes         # in order of arrival, one a member
     Vec[Departed] departed  # as leader: dropped members that have not been told
     uint64_t leaving_index  # as leader that hands over: index of the change that removed it; 0 = none
-    uint64_t leaving_round  # acknowledged by members that know this change to be committed; 0 = not minted yet
+    uint64_t leaving_round  # acknowledged by members that know this change to be committed; 0 = not started yet
     uint64_t pending_change_index   # as leader: no change may be proposed before everything up to here is applied
     uint64_t transferee
     bint transfer_sent      # TimeoutNow was queued in this term
@@ -223,7 +223,7 @@ cdef struct Raft:
     uint64_t rate_alarms    # peers newly refused for their clock's rate, ever
 
     # ReadIndex
-    uint64_t round          # minted in this term
+    uint64_t round          # the latest round of this term
     bint round_open         # its heartbeats have not left yet
     Vec[PendingRead] reads
 

@@ -2,7 +2,7 @@
 
 Plain structs without behaviour, except for ownership: an entry owns one reference to its payload, a message owns its
 entries and its snapshot, a Ready owns everything in it. `*_release` gives up what is owned. A zeroed struct is empty.
-Nothing here is thread-safe but the payloads (`tenure._core.blob`).
+Nothing here is thread-safe except the payloads (`tenure._core.blob`).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
@@ -47,7 +47,7 @@ cdef enum Code:
     ERR_TOO_MANY_MEMBERS = 21       # more than MAX_MEMBERS of a kind
     ERR_BAD_CHANGE = 22             # the change itself is malformed: kind, member, size, version
     ERR_LEARNER_FIRST = 23          # a new voter must be a learner with entries: a blank voter means a lost disk
-    ERR_OTHER_GROUP = 24            # a message of another group that bears the same name; ignored
+    ERR_OTHER_GROUP = 24            # a message of another group with the same name; ignored
 
 cdef enum Role:
     FOLLOWER = 0
@@ -65,7 +65,7 @@ cdef enum EntryKind:
 cdef enum ChangeKind:
     CHANGE_ADD_VOTER = 0        # a learner is promoted
     CHANGE_REMOVE = 1
-    CHANGE_UPDATE = 2           # changes nothing here; its context is the host's business
+    CHANGE_UPDATE = 2           # changes nothing here; only the host uses its context
     CHANGE_ADD_LEARNER = 3      # a voter is demoted
 
 cdef enum Transition:
@@ -93,7 +93,8 @@ cdef enum Refusal:
     REFUSED_OTHER_FOUNDERS = 1      # it was given another list of founders
     REFUSED_HAS_ENTRIES = 2         # it has entries of an existing group, so it will not found another
     REFUSED_LOST_DISK = 3           # it is counted as a voter, but has neither voted nor stored anything
-    REFUSED_BEHIND = 4              # its log ends before what it once acknowledged: its directory was put back from a copy
+    # Its log ends before what it once acknowledged: its directory was restored from a copy.
+    REFUSED_BEHIND = 4
 
 cdef enum VoteResult:
     VOTE_PENDING = 1
@@ -110,7 +111,7 @@ cdef struct MemberChange:
     uint64_t id
     uint8_t kind            # ChangeKind
     uint32_t context_bytes
-    const char* context     # not owned: an address, say; opaque here
+    const char* context     # not owned; opaque to the core, usually an address
 
 cdef struct ConfChange:
     # A change of membership. Without changes (and with TRANSITION_AUTO): leave the joint configuration.
@@ -133,7 +134,7 @@ cdef struct Configuration:
     bint auto_leave
 
 cdef struct Snapshot:
-    # What the log needs to know of a snapshot; its bytes are the host's business.
+    # What the log needs to know of a snapshot. The host handles its bytes.
     uint64_t index
     uint64_t term
     Configuration configuration
@@ -212,7 +213,7 @@ cdef inline bint is_change(const Entry* entry) noexcept nogil:
 
 
 cdef inline bint is_reply(uint8_t type) noexcept nogil:
-    # The answer to a read is not among them: it may come from a leader that this member's configuration does not know yet.
+    # A read's answer is not one of them: it may come from a leader that this member's configuration does not know yet.
     return type == MSG_APP_RESP or type == MSG_HEARTBEAT_RESP or type == MSG_VOTE_RESP or type == MSG_PRE_VOTE_RESP
 
 

@@ -10,7 +10,7 @@ from tenure._redis.call cimport Call, Command
 from tenure._store.elements cimport Type
 from tenure._store.node cimport Key
 
-# Whether this request asks to wait if it must.
+# Whether this request may block.
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # Parses a timeout in seconds. False: it is invalid, and the reply says so.
 cdef bint take_patience(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil

@@ -50,7 +50,7 @@ cdef bint wait_for(
     if waited != NULL:
         until_ms = waited.until_ms
     elif timeout_ms and timeout_ms < INT64_MAX - c.now_ms - 1:
-        until_ms = c.now_ms + timeout_ms + 1        # the millisecond that has begun is not whole
+        until_ms = c.now_ms + timeout_ms + 1        # the current millisecond is already partly over
     c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, even_gone, c.database, keys, count, note)
     c.full = not c.blocked
     return True

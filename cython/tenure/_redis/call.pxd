@@ -18,7 +18,7 @@ from tenure._store.store cimport Store
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    MOST_REPLY = 256 << 20      # bytes of one reply; a command that would say more is `lost`
+    MOST_REPLY = 256 << 20      # the limit of one reply; a command that exceeds it is `lost`
 
 cdef enum CommandFlags:
     FLAG_WRITE = 1 << 0         # may change the state
@@ -26,13 +26,13 @@ cdef enum CommandFlags:
     FLAG_GROWS = 1 << 2         # refused when the store is full (Redis: denyoom)
     FLAG_MANY = 1 << 3          # makes several changes, which are all undone if one finds no room
     FLAG_BLOCKING = 1 << 4      # may wait for a key
-    FLAG_FAST = 1 << 5          # as Redis tells its clients
+    FLAG_FAST = 1 << 5          # reported to clients, as in Redis
     FLAG_NO_SCRIPT = 1 << 6     # refused in scripts
     FLAG_NO_MULTI = 1 << 7      # refused between MULTI and EXEC
     FLAG_ADMIN = 1 << 8
     FLAG_PUBSUB = 1 << 9
     FLAG_MOVABLE_KEYS = 1 << 10     # the positions of its keys depend on its arguments
-    FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state: the front end's, without a function here
+    FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state; the front end runs it
     FLAG_DANGEROUS = 1 << 12    # in the ACL category @dangerous
     FLAG_MAY_READ = 1 << 13     # may turn out to only read: tried as a read first, as if it were FLAG_READ
     FLAG_WHILE_PAUSED = 1 << 14       # runs while a script is paused, and changes nothing (Redis: allow-busy)
@@ -51,11 +51,11 @@ cdef struct Command:
     const char* since           # version of Redis
     const char* summary
     uint32_t flags
-    int32_t arity               # arguments with the name; negative: at least so many
+    int32_t arity               # the argument count including the name; negative: the minimum
     int32_t first_key           # 0: none
     int32_t last_key            # negative: counted from the end
     int32_t key_step
-    int32_t session             # of one that concerns a connection: its number there (connections/types.pxd); else 0
+    int32_t session             # for a connection command, its number in connections/types.pxd; else 0
     CommandGroup group
 
 cdef struct Call:
@@ -69,21 +69,21 @@ cdef struct Call:
     int32_t protocol            # 2 or 3
     int64_t now_ms              # the group's time
     Vec[char]* reply
-    bint undecided              # of a read: it must run again as an atomic write
-    bint full                   # the store has no room, or not for so large a value: what the call has changed must be undone
+    bint undecided              # for a read: it must run again as an atomic write
+    bint full                   # the store has no room, or the value is too large: the call's changes must be undone
     bint lost                   # no memory for the reply
-    uint64_t ticket             # of a call that may block; 0: it may not
-    bint blocked                # it does, and nothing was replied
+    uint64_t ticket             # identifies a call that may block; 0: it may not
+    bint blocked                # it has blocked, and nothing was replied
     uint32_t found              # keyspace hits of a read; those of a write are counted in the store
     uint32_t absent             # ... and misses
-    bint undone                 # it was ended, and the reply says why: what it has changed must be undone
+    bint undone                 # it was aborted, and the reply says why: its changes must be undone
     # A long atomic write may pause if its caller sets this, and continues with `resume_atomic_write`. Until then the
     # caller keeps the call and its reply, and evaluates nothing else in this store.
     bint pausable
     void (*resume)(Call* call, bint give_up) noexcept nogil         # not null: it is paused
     void* paused                # ... and what `resume` needs
     Savepoint* before           # ... and where the store goes back to if it is given up
-    Call* beside                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
+    Call* paused_call                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
     Key for_user                # of a script: the user whose permissions apply (users.pxd); empty: unrestricted
 
 
@@ -93,7 +93,7 @@ cdef struct Call:
 cdef Item* peek_key(Call* c, Key key) noexcept nogil
 # The same. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil
-# The same, of one type. `refused`: it is of another, and the reply says so.
+# The same, for one type. `refused`: the key has another type, and the reply says so.
 cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
 # The same two for a key that is read, such as a source: they count in a command that writes, too.
 cdef Item* read_key(Call* c, Key key) noexcept nogil
@@ -113,16 +113,16 @@ cdef bint say_no_room(Call* c) noexcept nogil
 # ---- instants. The state and `now_ms` have the group's time, clients have the date: Unix time as the group sees it.
 
 cdef int64_t date_of_time(const Call* c, int64_t time_ms) noexcept nogil
-cdef int64_t time_of_date(const Call* c, int64_t date_ms) noexcept nogil       # may lie before 0
+cdef int64_t time_of_date(const Call* c, int64_t date_ms) noexcept nogil       # may be negative
 
 # ---- arguments. False: it is none, and the reply says so.
 
-cdef bint is_word(Key argument, const char* word) noexcept nogil   # in any case; `word` in lower case
+cdef bint is_word(Key argument, const char* word) noexcept nogil   # ignores case; `word` is in lower case
 cdef bint take_integer(Call* c, Key argument, int64_t* value) noexcept nogil
 cdef bint take_float(Call* c, Key argument, double* value) noexcept nogil
 cdef bint parse_integer(Key text, int64_t* value) noexcept nogil   # as take_integer, without a reply
 cdef bint parse_float(Key text, double* value) noexcept nogil
-cdef bint parse_unsigned(Key text, uint64_t* value) noexcept nogil      # digits: all of 64 bits
+cdef bint parse_unsigned(Key text, uint64_t* value) noexcept nogil      # only digits, up to 64 bits
 
 # ---- replies
 
@@ -132,7 +132,7 @@ cdef void say_integer(Call* c, int64_t value) noexcept nogil
 cdef void say_bulk(Call* c, Key bytes) noexcept nogil
 cdef void say_text(Call* c, const char* text) noexcept nogil       # as bulk
 cdef void say_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: bulk
-cdef void say_number(Call* c, Key spelled) noexcept nogil          # the same of one that is spelled already
+cdef void say_number(Call* c, Key spelled) noexcept nogil          # the same for a number that is already formatted
 cdef void say_nil(Call* c) noexcept nogil
 cdef void say_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
 cdef void say_array(Call* c, uint64_t count) noexcept nogil
@@ -148,6 +148,6 @@ cdef void say_wrong_arity(Call* c) noexcept nogil
 cdef void say_wrong_type(Call* c) noexcept nogil
 cdef void say_not_an_integer(Call* c) noexcept nogil
 
-# A number as Redis spells it; at most 32 and 64 characters; how many.
+# Format a number as Redis does, in at most 32 and 64 characters. Each returns the length.
 cdef uint32_t spell_integer(int64_t value, char* into) noexcept nogil
 cdef uint32_t spell_float(double value, char* into) noexcept nogil     # shortest that reads back the same (%.17g of Redis 7)

@@ -20,7 +20,7 @@ cdef enum:
 
 
 class ReplyError(Exception):
-    """What a command was refused for: `str(error)` is the reply, as "WRONGTYPE Operation against..."."""
+    """An error reply. `str(error)` is its text, such as "WRONGTYPE Operation against..."."""
 
 
 def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
@@ -37,7 +37,7 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
     try:
         for i in range(count):
             word = <bytes?>words[i]
-            keys[i].bytes = word     # `words` keeps it
+            keys[i].bytes = word     # `words` keeps it alive
             keys[i].size = <uint32_t>len(word)
             if <size_t>keys[i].size != <size_t>len(word):
                 raise OverflowError("an argument is longer than 32 bits can say")
@@ -93,7 +93,7 @@ cdef object take(Place* p, int depth):
             raise ValueError("not a whole reply")
         begin = p.at
         p.at += size + 2
-        return begin[:size] if kind == c"$" else begin[4:size]      # "txt:" stands in front of a text
+        return begin[:size] if kind == c"$" else begin[4:size]      # a verbatim string begins with "txt:"
     if kind == c"*" or kind == c"~" or kind == c">":
         return [take(p, depth + 1) for _ in range(size)]
     if kind == c"%":
@@ -106,7 +106,7 @@ cdef object take(Place* p, int depth):
 
 
 def decode(bytes reply not None) -> object:
-    """What a reply says: a number, bytes, None, a list, a dict. An error inside an array is an element of it."""
+    """Decode a reply to a number, bytes, None, a list or a dict. An error inside an array becomes an element."""
     cdef Place p
     p.at = reply
     p.end = p.at + len(reply)

@@ -13,7 +13,7 @@ from tenure._store.store cimport store_undo, store_atomic_write
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    SHOWN_BYTES = 128           # of what was asked for, in an error
+    SHOWN_BYTES = 128           # how much of a request an error message quotes
 
 
 # ------------------------------------------------------------------------------------------------------------- checks
@@ -28,7 +28,7 @@ cdef uint32_t shown(char* text, uint32_t at, const char* bytes, uint32_t size) n
 
 
 cdef void refuse_unknown(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil:
-    """As Redis says it, with what was asked for cut to a length that a log can bear."""
+    """Reply with Redis's error, quoting only the beginning of the request."""
     cdef char text[512]
     cdef uint32_t size = 0, begun, i
     size = shown(text, size, b"ERR unknown command '", 21)

@@ -12,5 +12,5 @@ cdef struct KeyPlaces:
     uint32_t step
     uint32_t besides            # 0: none
 
-# Of a request with as many arguments as the command needs. What the command would refuse has none.
+# Finds the keys of a request with a valid argument count. A request that the command would refuse has none.
 cdef KeyPlaces keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

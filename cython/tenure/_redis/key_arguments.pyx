@@ -7,7 +7,7 @@ from tenure._redis.call cimport FLAG_MOVABLE_KEYS, GROUP_STREAM, is_word, parse_
 
 
 cdef uint32_t counted_at(const char* name) noexcept nogil:
-    """Of those that say how many keys follow: where they do; 0: it is none."""
+    """The position of the key count, for commands that have one; 0 for others."""
     cdef size_t size = strlen(name)
     if strncmp(name, b"eval", 4) == 0 or strncmp(name, b"fcall", 5) == 0 or strcmp(name, b"blmpop") == 0 or (
             strcmp(name, b"bzmpop") == 0):
@@ -18,7 +18,7 @@ cdef uint32_t counted_at(const char* name) noexcept nogil:
 
 
 cdef uint32_t streams_at(const Key* arguments, uint32_t count) noexcept nogil:
-    """The word STREAMS behind the options."""
+    """The position of the word STREAMS, after the options."""
     cdef uint32_t i = 1
     while i < count and not is_word(arguments[i], b"streams"):
         if is_word(arguments[i], b"group"):

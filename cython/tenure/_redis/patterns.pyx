@@ -4,7 +4,10 @@ from libc.stdint cimport uint32_t
 
 
 cdef bint class_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
-    """`at`: behind the opening bracket, then behind the class. One that never closes ends with the pattern."""
+    """`at` is after the opening bracket on entry, and after the class on return.
+
+    An unclosed class ends with the pattern.
+    """
     cdef uint32_t i = at[0]
     cdef bint inverted = i < pattern.size and pattern.bytes[i] == c"^", found = False
     cdef char low, high
@@ -26,7 +29,7 @@ cdef bint class_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
 
 
 cdef bint letter_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
-    """What stands at `at`, which is no star, against one character; then `at` is behind it."""
+    """Match the item at `at`, which is not a star, against one character, and move `at` past it."""
     cdef char wanted
     if at[0] >= pattern.size:
         return False

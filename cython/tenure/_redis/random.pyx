@@ -32,7 +32,7 @@ cdef bint is_among(const uint64_t* ranks, uint64_t count, uint64_t rank) noexcep
 
 
 cdef void choose_few(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
-    """R. Floyd's way (Bentley, Programming Pearls, column 12): as many throws as are wanted."""
+    """Floyd's algorithm (Bentley, Programming Pearls, column 12): one random number per result."""
     cdef uint64_t taken = 0, top = all - wanted, at
     while taken < wanted:
         at = random_below(top + 1)
@@ -61,7 +61,7 @@ cdef uint64_t* sample_ranks(uint64_t all, uint64_t count) noexcept nogil:
     else:
         choose_many(ranks, all, wanted)
     i = wanted
-    while i > 1:                # neither way leaves them in any order
+    while i > 1:                # shuffle, since neither method gives a random order
         at = random_below(i)
         i -= 1
         kept = ranks[i]

@@ -23,13 +23,13 @@ from tenure._store.store cimport Store, store_key, store_undo, store_atomic_writ
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    FEW_ARGUMENTS = 16          # need no memory of their own
+    FEW_ARGUMENTS = 16          # this many fit without an allocation
     IS_TRANSACTION = 0x80
     IS_WATCH = 0x40
     PART_REPLY = 0
     PART_COMMAND = 1
     MOST_ANSWER = 32 << 20      # bytes, or the largest value
-    ANSWER_HEAD = 1 << 16       # ... and what stands around it in a reply or a dump
+    ANSWER_HEAD = 1 << 16       # ... plus its framing in a reply or a dump
 
 cdef const char* ABORTED
 ABORTED = b"EXECABORT Transaction discarded because of: "
@@ -139,18 +139,18 @@ cdef struct Arguments:
     uint32_t count
 
 cdef struct Running:
-    # A request, as far as it has come.
+    # The state of a request in progress.
     Call c
-    Arguments arguments         # of the command at hand
+    Arguments arguments         # of the current command
     bint is_transaction
-    Reader r                    # of a transaction: what comes behind it
-    uint64_t left               # ... so many parts
-    Savepoint before            # ... where all of it goes back to
+    Reader r                    # for a transaction: the remaining parts
+    uint64_t left               # ... and their count
+    Savepoint before            # ... the savepoint of the whole transaction
     size_t write_begins_at              # ... in the entry
 
 
 cdef int take_command(Reader* r, Arguments* into, uint32_t* database) noexcept nogil:
-    """EVALUATION_DONE: it is whole, and `arguments_release` is due."""
+    """Parse a command. After EVALUATION_DONE, the caller must call `arguments_release`."""
     cdef uint64_t number = take_number(r), count = take_number(r)
     into.all = into.few
     if r.bad or count == 0 or count > <uint64_t>(r.end - r.at) or number >= OWN_DATABASE:
@@ -192,7 +192,7 @@ cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
 
 
 cdef const Command* take_words(Call* c, const char* base, const Root* root, Arguments* a) noexcept nogil:
-    """The command; null: the reply says what is wrong. Where `tenure.as USER` stands before it, it is that user's."""
+    """Find the command; null: the reply has the error. After a prefix `tenure.as USER`, it runs as that user."""
     cdef uint32_t skipped = 2 if a.count > 2 and is_mark(a.all[0]) else 0
     c.for_user = a.all[1] if skipped else a.all[0]
     c.for_user.size = c.for_user.size if skipped else 0
@@ -249,7 +249,7 @@ cdef int evaluate_command(
     c.reply = answer
     take_words(c, store.versions.base, &store.versions.head, &running.arguments)
     if r.at != r.end or (c.command != NULL and c.command.run == NULL):
-        answer.clear()          # a front end's own, or more than one
+        answer.clear()          # a session command, or more than one command
     elif c.command != NULL:
         c.protocol = protocol
         c.ticket = ticket
@@ -281,7 +281,7 @@ cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept
 
 
 cdef int execute_part(Running* t) noexcept nogil:
-    """One command, which can go back to where it began without those before it."""
+    """Run one command, which can be undone without the earlier ones."""
     cdef Call* c = &t.c
     cdef bint lost = c.lost
     cdef int code = take_command(&t.r, &t.arguments, &c.database)
@@ -359,7 +359,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
 
 
 cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept nogil:
-    """A follower's client gets its reply in one message."""
+    """Check the size: a follower's client gets its reply in one message."""
     cdef const char* refusal = b"-ERR the command was executed, but its reply is too large: ask for less at once\r\n"
     if code == EVALUATION_DONE and answer.size > max(<uint64_t>MOST_ANSWER, store.head.most_value) + ANSWER_HEAD:
         answer.clear()
@@ -408,7 +408,7 @@ cdef bint run_while_paused(const Call* paused, Reader* r, int32_t protocol, Vec[
         c.now_ms = paused.now_ms
         c.protocol = protocol
         c.reply = answer
-        c.beside = <Call*>paused
+        c.paused_call = <Call*>paused
         c.command.run(&c)
     arguments_release(&arguments)
     return may and not c.lost
@@ -474,5 +474,5 @@ cdef Language language
 memset(&language, 0, sizeof(language))
 language.evaluate = evaluate_request
 language.resume = resume_request
-language.beside = answer_while_paused
+language.while_paused = answer_while_paused
 add_language(LANGUAGE_REDIS, &language)

@@ -1,4 +1,4 @@
-"""The table of commands: for each its name, arity, flags, where its keys stand, what it is for, and the function that
+"""The table of commands: for each its name, arity, flags, the positions of its keys, its summary, and the function that
 carries it out.
 
 A family of commands (strings, hashes, ...) is a module: functions that take a `Call`, and at its end a row for each by
@@ -18,13 +18,12 @@ from tenure._redis.call cimport Call, Command, CommandGroup, Key
 cdef int declare(
     const char* name, void (*run)(Call* call) noexcept nogil, int32_t arity, uint32_t flags, int32_t first_key,
     int32_t last_key, int32_t key_step, CommandGroup group, const char* since, const char* summary) except -1
-# One that concerns a connection, whose front end knows it by this number.
+# Declares a connection command, which the front end knows by this number.
 cdef int declare_session(
     const char* name, int32_t session, int32_t arity, uint32_t flags, CommandGroup group, const char* since,
     const char* summary) except -1
 
-# The command that a request asks for, in any case of letters; a subcommand where its name is a container's and the second
-# word names one. Null: there is none.
+# Finds a request's command or subcommand, ignoring case. Null: there is none.
 cdef const Command* command_of(const Key* arguments, uint32_t count) noexcept nogil
 cdef uint32_t commands_count() noexcept nogil
 cdef const Command* command_at(uint32_t i) noexcept nogil       # by name

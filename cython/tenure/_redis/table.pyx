@@ -55,7 +55,7 @@ cdef void index_row(uint32_t at) noexcept nogil:
 
 
 cdef uint32_t place_of(const char* name) noexcept nogil:
-    """Of the first command whose name is not below."""
+    """The position of the first command whose name is not less than this one."""
     cdef uint32_t low = 0, high = <uint32_t>table.size, middle
     while low < high:
         middle = (low + high) // 2

@@ -21,7 +21,7 @@ cdef struct Directory:
 # STORAGE_BAD_DIRECTORY (foreign files, damaged identity), STORAGE_IO, STORAGE_FULL.
 cdef Directory* directory_open(
     const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil
-# For reading only: nothing is locked, made or written. The directory's own identity is taken for right. Null with `error`, also
+# For reading only: nothing is locked, made or written. The directory's own identity is trusted. Null with `error`, also
 # where another process has the lock.
 cdef Directory* directory_inspect(const char* path, StorageError* error) noexcept nogil
 # From now on the host is `member_id` in its group and has been started `start_counter` times: durable on return. 0, or an errno

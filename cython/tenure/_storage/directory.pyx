@@ -30,11 +30,11 @@ import os
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    ROOM_FOR_NAMES = 96         # of the files in a directory, behind its own path
+    ROOM_FOR_NAMES = 96         # room for a file name after the directory's path
 
 
 cdef int write_identity(const Directory* directory) noexcept nogil:
-    """Replace `identity` by what the struct says, durably. 0 or an errno."""
+    """Durably replace `identity` with the struct's values. 0 or an errno."""
     cdef char temporary[PATH_BYTES]
     cdef char final[PATH_BYTES]
     cdef IdentityFile identity
@@ -169,10 +169,9 @@ cdef bint take_lock(Directory* directory, StorageError* error) noexcept nogil:
     return result == 0
 
 
-cdef Directory* directory_open(
-        const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil:
+cdef Directory* directory_new(const char* path, StorageError* error) noexcept nogil:
+    """An unlocked directory that knows only its path. Null with `error` filled in."""
     cdef Directory* directory
-    cdef int result
     memset(error, 0, sizeof(StorageError))
     if strlen(path) + ROOM_FOR_NAMES > sizeof(directory.path):
         storage_error_set(error, STORAGE_IO, ENAMETOOLONG, 0, path)
@@ -182,22 +181,31 @@ cdef Directory* directory_open(
         storage_error_set(error, STORAGE_MEMORY, 0, 0, path)
         return NULL
     memcpy(directory.path, path, strlen(path) + 1)
+    directory.lock_fd = -1
+    return directory
+
+
+cdef Directory* directory_open(
+        const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil:
+    cdef Directory* directory = directory_new(path, error)
+    cdef int result
+    if directory == NULL:
+        return NULL
     memcpy(directory.cluster_id, cluster_id, 16)
     directory.host_id = directory.member_id = host_id
     directory.sync = sync
-    directory.lock_fd = -1
     result = directory_make(path)
     if result != 0:
         storage_error_set(error, storage_code_of(result), result, 0, path)
-    # looked at before the lock is made, so that a foreign directory stays as it is, and again under the lock
+    # checked before the lock file is created, so that a foreign directory stays untouched, and again under the lock
     elif read_identity(directory, error) and take_lock(directory, error) and read_identity(directory, error):
         file_lock_sign(directory.lock_fd)
         directory.start_counter += 1
         if directory.fresh and sync:
-            # also when it was there: a process that was killed may have made it, and not synced it
+            # even if it existed: a killed process may have created it without syncing
             result = directory_sync_name(path)
             if result not in (0, EIO, ENOSPC, EDQUOT, ENOMEM):
-                # The disk works, but the parent is not ours, read-only, or of a kind that knows no sync.
+                # The disk works, but the parent belongs to another user, is read-only, or does not support syncing.
                 directory.name_error = result
                 result = 0
         if result == 0:
@@ -210,21 +218,13 @@ cdef Directory* directory_open(
 
 
 cdef Directory* directory_inspect(const char* path, StorageError* error) noexcept nogil:
-    cdef Directory* directory
+    cdef Directory* directory = directory_new(path, error)
     cdef char lock[PATH_BYTES]
     cdef IdentityFile identity
     cdef bint locked = False, exists = False
     cdef int result
-    memset(error, 0, sizeof(StorageError))
-    if strlen(path) + ROOM_FOR_NAMES > sizeof(directory.path):
-        storage_error_set(error, STORAGE_IO, ENAMETOOLONG, 0, path)
-        return NULL
-    directory = <Directory*> calloc(1, sizeof(Directory))
     if directory == NULL:
-        storage_error_set(error, STORAGE_MEMORY, 0, 0, path)
         return NULL
-    memcpy(directory.path, path, strlen(path) + 1)
-    directory.lock_fd = -1
     path_join(lock, path, b"lock")
     result = file_is_locked(lock, &locked)
     if result != 0:

@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t, uint64_t
 
 cdef enum StorageCode:
-    # Above every Code of `_raft.types`, so that a member's failure code says which it was.
+    # These are above every Code of `_raft.types`, so that a member's failure code is unambiguous.
     STORAGE_OK = 0
     STORAGE_IO = 201            # a file operation failed; errno and path say which. Nothing more is accepted
     STORAGE_FULL = 202          # no space left
@@ -15,7 +15,7 @@ cdef enum StorageCode:
     STORAGE_BAD_DIRECTORY = 208 # not a tenure directory, or parts are missing
     STORAGE_MISUSE = 209        # the caller's entries leave a gap, or are larger than a record: nothing was written
     STORAGE_DESCRIPTORS = 210   # this process, or this machine, may open no more files
-    STORAGE_OLDER_FORMAT = 211  # of a former tenure, which this one no longer reads
+    STORAGE_OLDER_FORMAT = 211  # written by an earlier tenure, in a format that this one no longer reads
 
 cdef struct StorageError:
     int32_t code                # StorageCode

@@ -54,14 +54,14 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_MEMORY:
         return MemoryError(f"no memory for the log of {path}")
     if error.code == STORAGE_BAD_DIRECTORY:
-        return errors.StorageError(f"{path}: not a whole directory of tenure", path=path, errno=number)
+        return errors.StorageError(f"{path}: not a complete tenure data directory", path=path, errno=number)
     if error.code == STORAGE_MISUSE:
         return errors.InvalidArgument("entries must follow each other and the log, and fit a record")
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)
 
 
 cdef object version_of(path):
-    """What wrote to the directory last, in words, where it said so: see `engine/builds.py`."""
+    """Describe the version that last wrote to the directory, if it is recorded: see `engine/builds.py`."""
     try:
         with open(os.path.join(os.path.dirname(path), "version"), encoding="utf-8", errors="replace") as text:
             version = text.read(100).strip()
@@ -94,7 +94,7 @@ cdef object locked_by(pid, path):
 
 
 cdef object name_of(pid):
-    """What the system calls a process, in brackets, where it tells."""
+    """The name of a process in brackets, if the system reports it."""
     try:
         with open(f"/proc/{pid}/comm", encoding="utf-8", errors="replace") as name:
             return f" ({name.read().strip()})"

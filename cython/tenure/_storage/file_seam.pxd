@@ -12,7 +12,7 @@ cdef enum:
     PATH_BYTES = 512
 
 cdef enum OpenHow:
-    OPEN_EXISTING = 0           # for reading and writing, as the next
+    OPEN_EXISTING = 0           # for reading and writing, like the next
     OPEN_CREATE = 1             # makes the file where it is missing, and empties it where it is not
     OPEN_READ_ONLY = 2
 
@@ -25,17 +25,18 @@ cdef void path_join(char* into, const char* folder, const char* name) noexcept n
 cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil
 cdef void file_close(int fd) noexcept nogil
 cdef int file_size(int fd, uint64_t* size) noexcept nogil
-cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil    # less only at the end
+# Reads less only at the end of the file.
+cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil
 cdef int file_write(int fd, const void* data, size_t size, uint64_t offset) noexcept nogil          # all of it
 cdef int file_preallocate(int fd, uint64_t size) noexcept nogil     # the blocks are there; new bytes read as zero
 cdef int file_truncate(int fd, uint64_t size) noexcept nogil
 cdef int file_sync(int fd) noexcept nogil
 # A name is durable once its directory was synced.
 cdef int file_rename(const char* old, const char* new) noexcept nogil
-cdef int file_unlink(const char* path) noexcept nogil               # a file that is not there is no error
+cdef int file_unlink(const char* path) noexcept nogil               # a missing file is not an error
 cdef int file_exists(const char* path, bint* exists) noexcept nogil
 cdef int directory_sync(const char* path) noexcept nogil
-cdef int directory_make(const char* path) noexcept nogil            # one that is there is no error
+cdef int directory_make(const char* path) noexcept nogil            # an existing directory is not an error
 # The directory's own name becomes durable, as far as the one above may be opened at all.
 cdef int directory_sync_name(const char* path) noexcept nogil
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
@@ -45,7 +46,8 @@ cdef int file_lock(const char* path, int* fd) noexcept nogil
 cdef void file_unlock(int fd) noexcept nogil
 # Whether any process holds the lock. Creates and writes nothing.
 cdef int file_is_locked(const char* path, bint* locked) noexcept nogil
-cdef void file_lock_sign(int fd) noexcept nogil                     # the owner's process id, for people: no promise
+# Writes the owner's process id for people; best effort.
+cdef void file_lock_sign(int fd) noexcept nogil
 
 
 # The hooks with which tests replace the system calls. Only `file_faults.pyx` installs any.

@@ -1,7 +1,7 @@
 // The disk formats: the structs of the identity file, of log segments and of snapshot files, in the byte order of every machine we
 // build for, and their checksums. Changing anything here means a new version. Pure functions; no state.
 //
-// A segment is a SegmentHeader and then batches, end to end; behind the last one there are zeros. A batch is a
+// A segment is a SegmentHeader and then batches, end to end; after the last one there are zeros. A batch is a
 // BatchHeader and records; a record is a RecordHeader and its payload, padded to 8 bytes.
 #pragma once
 #include <cstddef>
@@ -15,10 +15,10 @@ namespace tenure {
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the structs below are written as they stand in memory");
 
 constexpr uint32_t FORMAT_VERSION = 1;    // of segments
-// Of the identity, and so of everything in its directory: what state machines write, too. 1: the first store's commands.
+// The format of the identity file, and so of everything in its directory. Version 1 logged the first store's commands.
 constexpr uint32_t IDENTITY_VERSION = 2;
 constexpr uint32_t OLDEST_IDENTITY_VERSION = 2;
-constexpr uint64_t MAX_SEGMENT_BYTES = uint64_t{1} << 40;  // no header says more
+constexpr uint64_t MAX_SEGMENT_BYTES = uint64_t{1} << 40;  // the largest size that a header may declare
 constexpr uint32_t BATCH_MAGIC = 0x48435442;  // "BTCH"
 
 constexpr uint32_t IDENTITY_HAS_LOG = 1;  // a log was begun here: its absence is a loss
@@ -124,7 +124,7 @@ struct SnapshotHeader {
 };
 
 struct ChunkHeader {
-    uint32_t size;  // of the bytes behind it; 0: this is the footer
+    uint32_t size;  // of the bytes that follow; 0: this is the footer
     uint32_t checksum;
 };
 
@@ -148,8 +148,9 @@ inline uint32_t batch_header_checksum(const BatchHeader* header) noexcept {
     return crc32c(0, reinterpret_cast<const char*>(header) + 8, sizeof(BatchHeader) - 8);
 }
 
-// Whether a header that says so of itself really stands here, whatever came before it. No writer knows of bytes behind its own
-// that they are durable: synced <= offset. Believed, such a header would make damage of zeros that a repair appends.
+// Whether a batch header is valid at this offset, regardless of what precedes it. A writer cannot know that later bytes
+// are durable, so synced <= offset. Trusting a header that claims more would turn the zeros that a repair appends into
+// damage.
 inline bool batch_header_stands(const BatchHeader* header, uint64_t salt, uint64_t offset) noexcept {
     return header->magic == BATCH_MAGIC && header->salt == salt && header->offset == offset && header->synced <= offset &&
            header->checksum == batch_header_checksum(header);

@@ -64,7 +64,7 @@ cdef object snapshot_value(const char* at, uint32_t size):
 
 
 cdef object value_of(const RecordHeader* record, const char* at, bint with_data):
-    """What the payload of a record says; None where it is malformed."""
+    """Decode a record's payload; None if it is malformed."""
     cdef EntryPayload entry
     cdef HardStatePayload hard
     cdef uint64_t number
@@ -145,7 +145,7 @@ cdef class LogReader:
         self.body.release()
 
     cdef int renew(self) except -1:
-        """A log that remembers no error."""
+        """Reset the log, so that it remembers no error."""
         wal_close(self.wal)
         self.wal = <Wal*> calloc(1, sizeof(Wal))
         if self.wal == NULL:

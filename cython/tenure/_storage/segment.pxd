@@ -17,7 +17,7 @@ cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil 
 cdef int wal_fail(Wal* wal, int code, int errno_value, uint64_t offset, const char* path) noexcept nogil
 cdef int wal_fail_errno(Wal* wal, int errno_value, uint64_t offset, const char* path) noexcept nogil
 
-# Fills in the header that stands before a body of `body_bytes`, for the batch that comes next at `offset`.
+# Fills in the header that precedes a body of `body_bytes`, for the batch that comes next at `offset`.
 cdef void batch_seal(
     const Wal* wal, BatchHeader* batch, uint64_t body_bytes, uint32_t record_count, uint32_t flags) noexcept nogil
 # Zeroes some blocks ahead of a small batch that ends at `end`, under the same sync. 0 or an errno.

@@ -6,7 +6,7 @@ found can be left over from an earlier use of the file.
 
 A preallocated block that is written for the first time costs its sync an update of the file's metadata; one that was written
 before does not. So a small batch that reaches new blocks takes zeros for the next ones along, under the same sync: most
-syncs find their blocks written (`benchmarks/segments.py`), and what stands behind the tail are zeros as before. The log's
+syncs find their blocks written (`benchmarks/segments.py`), and the bytes after the tail are still zeros. The log's
 thread only.
 """
 

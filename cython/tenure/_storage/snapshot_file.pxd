@@ -1,7 +1,8 @@
 """Snapshot files: one group's state at one index, in the host's directory beside the log. One thread at a time.
 
-`snap-<group>-<index>-<term>` (hexadecimal) is whole and durable, or damaged; `snapnew-...` is unfinished and means nothing, but
-for `snapnew-in-<group>-<index>-<term>-<size>-<checksum>`: the beginning of another member's file, worth going on with.
+`snap-<group>-<index>-<term>` (hexadecimal) is complete and durable, or damaged; `snapnew-...` is unfinished and
+ignored, except for `snapnew-in-<group>-<index>-<term>-<size>-<checksum>`: the beginning of another member's file, which
+can be resumed.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -21,7 +22,7 @@ cdef struct SnapshotName:
 cdef struct SnapshotBytes:
     # Identifies a file's exact bytes, because two members' snapshots of one index may differ.
     uint64_t size               # of the whole file
-    uint32_t checksum           # the last of its chain, which stands in its footer; 0 = not known
+    uint32_t checksum           # the last checksum of its chain, from its footer; 0 = unknown
     uint32_t unused
 
 cdef struct ReceivedName:
@@ -52,7 +53,7 @@ cdef struct SnapshotSource:
     uint64_t offset
     uint64_t payload_bytes
     uint64_t chunks
-    uint32_t previous           # behind the footer: the checksum of the whole file
+    uint32_t previous           # after the footer: the checksum of the whole file
     Snapshot snapshot
 
 # Lists a group's snapshots, oldest first, from their names alone. A StorageCode.
@@ -95,7 +96,8 @@ cdef int snapshot_publish(SnapshotSink* sink) noexcept nogil            # durabl
 # Null with `error` filled in: STORAGE_CORRUPT and the offset for damage.
 cdef SnapshotSource* snapshot_open(
     const Directory* directory, uint32_t group, const SnapshotName* name, StorageError* error) noexcept nogil
-# Replaces `chunk` by the next piece; empty at the end, which is told only when everything came and was whole. A StorageCode.
+# Replaces `chunk` with the next piece; empty at the end, which is reported only if the whole file is valid. A
+# StorageCode.
 cdef int snapshot_read(SnapshotSource* source, Vec[char]* chunk) noexcept nogil
 # Appends up to `size` bytes of the file as it stands, from `offset` on; nothing is checked but the header. A StorageCode.
 cdef int snapshot_read_raw(SnapshotSource* source, uint64_t offset, size_t size, Vec[char]* out) noexcept nogil

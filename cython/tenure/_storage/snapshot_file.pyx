@@ -5,11 +5,11 @@ a whole file, and whatever a crash interrupts is removed at the next start. Whil
 mebibytes: one large sync at the end would make the log, on the same disk, wait behind it.
 
 Header, chunks and footer each carry a checksum that continues the one before; the footer says how much there was. A reader
-hands out a chunk once its checksum holds, and reports the end only behind a footer that agrees and ends the file. So the
+hands out a chunk once its checksum holds, and reports the end only after a footer that agrees and ends the file. So the
 receiver of a snapshot must not believe the state before the end was reported.
 
 A file that comes from another member is received under a name that says which bytes it is the beginning of. The chain of
-checksums tells how much of it is sound after a crash, so the rest is all that has to be sent again.
+checksums tells how much of it is valid after a crash, so the rest is all that has to be sent again.
 
 All files are reached through the seam. One thread at a time; a sink and a source know nothing of each other.
 """
@@ -241,7 +241,7 @@ cdef int sink_sync(SnapshotSink* sink) noexcept nogil:
 
 cdef SnapshotSink* sink_new(
         const Directory* directory, uint32_t group, uint64_t index, uint64_t term, StorageError* error) noexcept nogil:
-    """Named, and not open yet."""
+    """Create a sink with its names, without opening it."""
     cdef SnapshotSink* sink = <SnapshotSink*> calloc(1, sizeof(SnapshotSink))
     memset(error, 0, sizeof(StorageError))
     if sink == NULL:
@@ -256,7 +256,7 @@ cdef SnapshotSink* sink_new(
 
 
 cdef SnapshotSink* sink_open(SnapshotSink* sink, bint create, StorageError* error) noexcept nogil:
-    """The sink, or null: then it is gone."""
+    """Open the sink. On failure, frees it and returns null."""
     cdef int result = file_open(sink.temporary, OPEN_CREATE if create else OPEN_EXISTING, &sink.fd)
     if result == 0:
         return sink
@@ -698,7 +698,7 @@ cdef class SnapshotFolder:
             raise storage_exception(&error)
 
     def copy(self, uint32_t group, uint64_t index, uint64_t term, SnapshotFolder into not None, snapshot) -> None:
-        """Write the same state into another folder, and so for its cluster, as what `snapshot` says of it."""
+        """Copy a snapshot into another folder, for that folder's cluster and with the metadata in `snapshot`."""
         cdef Snapshot what
         cdef SnapshotName name
         cdef StorageError error
@@ -769,7 +769,7 @@ cdef class SnapshotFolder:
                 snapshot_sink_close(sink)
 
     def verify(self, uint32_t group, uint64_t index, uint64_t term) -> tuple[records.Snapshot, int, int]:
-        """Read a file to its end and keep nothing of it: what it says of itself, its size, the bytes of state in it."""
+        """Verify a file without keeping its contents. Returns its metadata, its size and the size of the state."""
         return self.read_through(group, index, term, None)
 
     def read(self, uint32_t group, uint64_t index, uint64_t term) -> tuple[records.Snapshot, bytes]:

@@ -15,7 +15,7 @@ cdef RecoveredGroup* wal_recovered(Wal* wal, size_t i) noexcept nogil     # unti
 cdef void wal_forget_recovered(Wal* wal) noexcept nogil
 cdef uint64_t wal_torn_offset(Wal* wal) noexcept nogil                    # where a torn tail was cut; 0 = none
 
-# Adds to the batch in memory: entries replace whatever stood at or above entries[0].index in that group.
+# Adds to the batch in memory: entries replace any entries at or above entries[0].index in that group.
 cdef int wal_add(Wal* wal, uint32_t group, const HardState* hard, const Entry* entries, size_t count) noexcept nogil
 # From now on the group's log starts after this snapshot (which is durable in its own file).
 cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) noexcept nogil

@@ -1,13 +1,13 @@
 """The write-ahead log of one host: batches of records in preallocated segments, one sync for everything in a batch.
 
-What is added gathers in memory, laid out as it will stand on disk; `wal_flush` writes it once and syncs once. Hard state and
-entries of every group share the batch, so they become durable together or not at all.
+What is added gathers in memory, laid out as it will be on disk; `wal_flush` writes it once and syncs once. Hard state
+and entries of every group share the batch, so they become durable together or not at all.
 
 **Turning over.** A batch that does not fit begins the next segment: its first batch holds the *base* (every group's hard
 state, snapshot position and last index) and then the batch itself. The file is written and synced under a temporary name,
-renamed, the directory synced, and last the old segment gets a closing batch. So a segment that is visible is whole in its
-first batch; every segment but the last is closed; and older segments can be deleted as soon as no group's entries above
-its snapshot are in them.
+renamed, the directory synced, and last the old segment gets a closing batch. So a segment that is visible has a
+complete first batch; every segment but the last is closed; and older segments can be deleted as soon as no group's
+entries above its snapshot are in them.
 
 **A full disk.** Blocks are allocated when a segment is made, so that the disk is full only when the next one cannot be made.
 The end of each segment is a reserve. While the next segment cannot be made, batches without entries go there: terms, votes
@@ -44,7 +44,7 @@ from tenure._storage.format cimport (
     RECORD_SNAPSHOT, SNAPSHOT_VOIDS, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader,
     SnapshotPayload, file_header_checksum, padded,
 )
-from tenure._storage.groups cimport (
+from tenure._storage.group_logs cimport (
     GroupLog, group_append, group_base, group_fits, group_snapshot, groups_find, groups_release,
 )
 from tenure._storage.segment cimport (
@@ -141,7 +141,7 @@ cdef bint put_snapshot(Vec[char]* into, uint8_t flags, uint32_t group, const Sna
 
 
 cdef bint put_base(Wal* wal, Vec[char]* into, uint32_t* records) noexcept nogil:
-    """What a segment repeats of those before it."""
+    """Write the base, which summarises the earlier segments."""
     cdef size_t i
     cdef GroupLog* log
     for i in range(wal.groups.size):
@@ -237,7 +237,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     if result == 0 and wal.fd >= 0:
         result = segment_close(wal)
     if result != 0:
-        # it may be visible already: the next start sees to that
+        # it may be visible already; the next start handles that
         file_close(next.fd)
         wal_fail_errno(wal, result, 0, next.path)
         return result
@@ -282,7 +282,7 @@ cdef bint segment_is_needed(Wal* wal, const ClosedSegment* closed, uint32_t* by)
     cdef GroupLog* log
     for i in range(closed.uses.size):
         log = groups_find(&wal.groups, closed.uses.data[i].group, False)
-        # what stood above today's last index has been replaced
+        # entries above the current last index have been overwritten
         if log != NULL and min(closed.uses.data[i].highest_index, log.last_index) > group_base(log):
             by[0] = log.group
             return True
@@ -466,7 +466,7 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
     if log == NULL:
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
     if snapshot.index < group_base(log):
-        return STORAGE_OK       # a newer one stands
+        return STORAGE_OK       # a newer snapshot is already recorded
     if (
             not group_snapshot(log, snapshot, &voids)
             or not put_snapshot(&wal.batch, SNAPSHOT_VOIDS if voids else 0, group, log.snapshot)):
@@ -477,10 +477,10 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
 
 
 cdef int write_hard_states_only(Wal* wal) noexcept nogil:
-    """The disk is full: what this batch says of terms, votes and promises goes to the reserve. 0 or an errno.
+    """The disk is full: write this batch's terms, votes and promises to the reserve. 0 or an errno.
 
-    Not what it says of commits: that may be of entries of this batch, and what stands on disk at their indexes may be another
-    leader's, which a start would then take for committed.
+    Its commit indexes are left out. They may refer to entries of this batch, while the disk has another leader's
+    entries at those indexes, which a restart would then treat as committed.
     """
     cdef size_t i
     cdef GroupLog* log
@@ -731,10 +731,6 @@ cdef class WriteAheadLog:
             for i in range(wal_recovered_count(wal))
         }
 
-    def forget_recovered(self) -> None:
-        """Give up the memory of what was recovered."""
-        wal_forget_recovered(self.alive())
-
     @property
     def torn_offset(self) -> int:
         """Where a torn tail was cut when the log was opened; 0 where there was none."""
@@ -765,7 +761,7 @@ cdef class WriteAheadLog:
 
     @property
     def pinned_by(self) -> int | None:
-        """The group that keeps the oldest segment for want of a snapshot."""
+        """The group that keeps the oldest segment alive because it lacks a snapshot."""
         cdef uint32_t group = 0
         return group if wal_segments(self.alive(), &group) > 1 else None
 

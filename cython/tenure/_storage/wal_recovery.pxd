@@ -34,5 +34,6 @@ cdef bint recovery_run(Wal* wal, const Vec[uint64_t]* sequences) noexcept nogil
 # Batch by batch; each False with the error filled in. `scan.fd` is the caller's to close, where it is not negative.
 cdef bint scan_open(Wal* wal, Scan* scan, uint64_t sequence) noexcept nogil
 cdef bint scan_read(Wal* wal, Scan* scan, BatchHeader* header, Vec[char]* body, bint* found) noexcept nogil
-cdef void scan_step(Scan* scan, const BatchHeader* header) noexcept nogil      # over the batch that was read
-cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil                       # behind the last batch: torn, or damaged
+cdef void scan_step(Scan* scan, const BatchHeader* header) noexcept nogil      # advances past the batch that was read
+# Checks what follows the last batch: a torn tail, or damage.
+cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil

@@ -11,9 +11,9 @@ previous one. There are three cases:
 
 Every segment but the last must end with a closing batch; only a crash while turning over leaves the last but one without it,
 and then the last holds its first batch alone. Nothing at all is changed before every segment and every group was found
-whole. Where a crash left segments that later ones declare unneeded, the log is read once more without them: what is found is
-what the next start will find. What stands above the last recorded synced offset is then written once more and synced: a
-sync that failed in the process that wrote it may have left pages that only look clean.
+intact. Where a crash left segments that later ones declare unneeded, the log is read once more without them: what is
+found is what the next start will find. Everything above the last recorded synced offset is then written once more and
+synced: a sync that failed in the process that wrote it may have left pages that only look clean.
 
 Lengths are trusted only inside headers whose checksum holds, and never beyond the end of the file. The opener's thread.
 """
@@ -39,7 +39,7 @@ from tenure._storage.format cimport (
     RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED, RECORD_SNAPSHOT, SNAPSHOT_VOIDS, BatchHeader, EntryPayload, HardStatePayload,
     RecordHeader, SegmentHeader, SnapshotPayload, batch_header_stands, file_header_checksum, padded,
 )
-from tenure._storage.groups cimport GroupLog, group_append, group_snapshot, groups_find
+from tenure._storage.group_logs cimport GroupLog, group_append, group_snapshot, groups_find
 from tenure._storage.segment cimport (
     segment_close, segment_path, segment_sequence, wal_fail, wal_fail_errno,
 )
@@ -50,7 +50,7 @@ cdef enum:
     LEAST_HARD_STATE_BYTES = 32     # term, vote, commit and promise bound
 
 cdef struct Replay:
-    # A group while its records are read. Its entries stand right behind `base`; those between the snapshot and `base`
+    # A group while its records are read. Its entries directly follow `base`; those between the snapshot and `base`
     # were in segments that are gone, which is right only if a later snapshot covers them.
     RecoveredGroup found
     uint64_t base
@@ -60,8 +60,8 @@ cdef struct Recovery:
     Vec[char] body              # of the batch being read
     uint64_t oldest_needed      # <= the segment that says so
     uint64_t sequence           # of the segment being read
-    bint base_counts            # reading the first segment: what it repeats is all there is
-    bint after_base             # and its first batch, of which what the base says is already the outcome
+    bint base_counts            # reading the first segment, whose base is the only record of earlier ones
+    bint after_base             # ... and its first batch, whose outcome the base already includes
 
 
 # ---- the directory ----
@@ -115,7 +115,7 @@ cdef void drop_entries(Vec[Entry]* entries, size_t first, size_t count) noexcept
 
 
 cdef void start_behind_snapshot(Replay* replay) noexcept nogil:
-    """Nothing stands above the snapshot any more."""
+    """Drop all entries above the snapshot."""
     drop_entries(&replay.found.entries, 0, replay.found.entries.size)
     replay.base = replay.found.snapshot.index
 
@@ -133,7 +133,7 @@ cdef int replay_entry(
     if head.index <= base:
         if not after_base:
             return STORAGE_CORRUPT
-        start_behind_snapshot(replay)       # covered by now, but it has cut off what stood above it
+        start_behind_snapshot(replay)       # it is covered by now, but it has truncated the entries above it
         return 0
     if head.index > replay.base + entries.size + 1 and not after_base:
         return STORAGE_CORRUPT
@@ -234,7 +234,7 @@ cdef int replay_record(Recovery* recovery, const RecordHeader* record, const cha
     if record.kind == RECORD_SNAPSHOT:
         return replay_snapshot(replay, record.flags, payload, record.length, recovery.after_base)
     if record.kind == RECORD_HARD_STATE and record.length >= LEAST_HARD_STATE_BYTES:
-        # of another build it may have more fields, or fewer
+        # a record of another build may have more fields, or fewer
         memset(&hard, 0, sizeof(hard))
         memcpy(&hard, payload, min(<size_t>record.length, sizeof(hard)))
         replay.found.hard.term = hard.term
@@ -345,7 +345,7 @@ cdef void scan_step(Scan* scan, const BatchHeader* header) noexcept nogil:
 
 
 cdef bint scan_batch(Wal* wal, Scan* scan, Recovery* recovery, uint32_t* flags, bint* found) noexcept nogil:
-    """Read the batch at `at`, if a valid one stands there, and replay it. False with the error filled in."""
+    """Read the batch at `at`, if there is a valid one, and replay it. False with the error filled in."""
     cdef BatchHeader header
     cdef int result
     if not scan_read(wal, scan, &header, &recovery.body, found):
@@ -388,7 +388,7 @@ cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
         if i > 0:
             scan.dirty = True
             scan.dirty_end = at + i
-        # batches stand at multiples of 8
+        # batches begin at multiples of 8
         i = 0
         while i < fresh and i + sizeof(BatchHeader) <= got:
             header = <const BatchHeader*> (chunk + i)
@@ -426,7 +426,7 @@ cdef bint scan_segment(Wal* wal, Scan* scan, Recovery* recovery) noexcept nogil:
 # ---- repairs, once all is found whole ----
 
 cdef bint cut_tail(Wal* wal, const Scan* scan) noexcept nogil:
-    """Overwrite what stands behind the end, and write what was not known to be durable once more; then sync."""
+    """Overwrite the bytes after the end, and write what was not known to be durable once more; then sync."""
     cdef uint64_t longest = max(scan.at - min(scan.synced, scan.at), scan.dirty_end - scan.at if scan.dirty else 0)
     cdef size_t room = <size_t> min(<uint64_t> CHUNK_BYTES, max(longest, <uint64_t> 1))
     cdef char* chunk = <char*> malloc(room)
@@ -626,7 +626,9 @@ cdef void close_scan(Scan* scan) noexcept nogil:
 cdef bint read_needed_segments(
         Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* unclosed, Scan* last, Recovery* recovery
 ) noexcept nogil:
-    """As the next start will read them: what a crash left of a deletion goes away, and must not be what anything rests on."""
+    """Read the segments as the next start will: those that an interrupted deletion left are removed, so nothing may
+    depend on them.
+    """
     cdef size_t needed = first
     if not read_segments(wal, sequences, first, unclosed, last, recovery):
         return False
@@ -666,7 +668,7 @@ cdef bint recovery_run(Wal* wal, const Vec[uint64_t]* sequences) noexcept nogil:
     cdef bint done
     memset(&recovery, 0, sizeof(recovery))
     unclosed.fd = last.fd = -1
-    # what is not in one run with the newest must be leftovers of a deletion: that is checked by `oldest_needed`
+    # segments that are not contiguous with the newest must be left over from a deletion; `oldest_needed` checks that
     while first > 0 and sequences.data[first - 1] + 1 == sequences.data[first]:
         first -= 1
     done = read_needed_segments(wal, sequences, first, &unclosed, &last, &recovery) and hand_over(wal, &recovery)

@@ -6,7 +6,7 @@ from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
-from tenure._storage.groups cimport GroupLog
+from tenure._storage.group_logs cimport GroupLog
 
 cdef struct RecoveredGroup:
     uint32_t group
@@ -45,7 +45,7 @@ cdef struct Wal:
     uint64_t oldest_needed      # the first segment that recovery needs
     Vec[char] batch             # room for a BatchHeader, then records
     uint32_t record_count
-    bint has_entries            # not for the reserve
+    bint has_entries            # a batch with entries may not use the reserve
     bint has_snapshots
     Vec[RecoveredGroup] recovered
     uint64_t torn_offset

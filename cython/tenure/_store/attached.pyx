@@ -50,7 +50,7 @@ cdef bint sleep_until(Reader reader, Condition condition, uint64_t argument, int
     """False: time is up, or the member has ended."""
     cdef uint32_t round
     cdef int64_t left_ns
-    # seq_cst throughout: the member moves the round and then looks for sleepers; one of us sees the other
+    # seq_cst throughout: the member moves the round and then checks for sleepers; one of us sees the other
     reader.page.sleepers.fetch_add(1, memory_order_seq_cst)
     try:
         while True:
@@ -72,7 +72,7 @@ cdef bint sleep_until(Reader reader, Condition condition, uint64_t argument, int
 cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
     reader.page.cells[cell].store(content, memory_order_release)        # release: a hold's reads come before its end
     reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
-    # seq_cst: the reader checks its pin next, and the member looks here after it has revoked one
+    # seq_cst: the reader checks its pin next, and the member checks this after it has revoked one
     reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
 
 

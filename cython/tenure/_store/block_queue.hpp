@@ -14,20 +14,21 @@ namespace tenure {
 template <class T>
 struct BlockQueue {
     static constexpr std::uint64_t BLOCK = 256;     // elements
-    static constexpr std::uint64_t SPARE = 4 * BLOCK;  // room behind the end that is kept, so that a queue at rest allocates nothing
+    // Spare room after the end, so that a queue of steady size allocates nothing.
+    static constexpr std::uint64_t SPARE = 4 * BLOCK;
 
     T** blocks;              // a ring of pointers: the block of position p is number p / BLOCK
     std::uint64_t room;      // pointers in the ring: 0 or a power of two
     std::uint64_t first;     // position of the first element
-    std::uint64_t end;       // ... behind the last one
-    std::uint64_t reserved;  // ... behind the last one that has memory: the end of a block
+    std::uint64_t end;       // position after the last element
+    std::uint64_t reserved;  // position after the last allocated element: the end of a block
 
     bool empty() const noexcept { return first == end; }
     std::uint64_t size() const noexcept { return end - first; }
     T& operator[](std::uint64_t position) noexcept { return block(position)[position % BLOCK]; }
     const T& operator[](std::uint64_t position) const noexcept { return block(position)[position % BLOCK]; }
 
-    // Room for so many more: as many calls of `add` cannot fail.
+    // Reserves room for `count` more elements, so that as many calls of `add` cannot fail.
     bool reserve(std::uint64_t count) noexcept {
         while (reserved - end < count)
             if (!add_block()) return false;

@@ -22,18 +22,18 @@ cdef enum:
 cdef struct Waiter:
     uint64_t ticket
     int64_t until_ms            # of the group's time; INT64_MAX: for ever
-    bint even_gone              # tried again also when a key is gone
+    bint even_gone              # also retried when a key is deleted
     uint32_t database
     uint32_t count
     Key* keys                   # allocated after the struct, with their bytes and the note
     Key note                    # the command's data for its retry
-    uint64_t id                 # of its request, see `blocked_identify`; 0: it has none
+    uint64_t id                 # the id of its request, see `blocked_identify`; 0: none
 
 cdef struct WaitedKey:
     uint64_t digest
     uint64_t ticket
     Waiter* waiter
-    uint32_t which              # of its keys; BY_ID: it is no key
+    uint32_t which              # which of its keys; BY_ID: its id instead of a key
 
 cdef struct Signal:
     uint64_t digest

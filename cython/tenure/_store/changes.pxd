@@ -23,7 +23,7 @@ cdef enum Effect:
     EFFECT_COPY = 10            # the same, but the source is kept
     EFFECT_FLUSH = 11           # database or ALL_DATABASES
     EFFECT_SWAP = 12            # database, database
-    EFFECT_MESSAGE = 13         # kind, channel, text: told where it is applied, and changes nothing
+    EFFECT_MESSAGE = 13         # kind, channel, text: delivered where it is applied, and changes nothing
     # From here on builds differ: each of these is written only once every member knows it (`Head.kinds`).
     EFFECT_MORE = 14            # element's key, value: into the collection of the ELEMENT or MORE right before it
     EFFECT_DATE = 15            # offset of the date, as `offset_number` has it
@@ -34,7 +34,7 @@ cdef struct Change:
     uint32_t kind
     uint32_t database
     uint32_t other              # database, or the type of a collection
-    uint64_t number             # an instant, or where a string is cut
+    uint64_t number             # an instant, or an offset in a string
     uint64_t gone
     Key key
     Key second                  # key, element

@@ -1,7 +1,7 @@
 """The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
 first. A string is its size followed by its bytes.
 
-Writing appends to an array that has room (`room_for`); reading stops at the end of what it was given and says so,
+Writing appends to an array that has room (`room_for`); reading stops at the end of what it was given and sets `bad`,
 whatever the bytes are.
 """
 

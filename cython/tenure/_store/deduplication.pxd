@@ -8,9 +8,9 @@ A request that changed nothing leaves no record and is evaluated again: a repeat
 in between. So a client must use only the answer to its last attempt. Forwarders do (a late answer finds no slot), and so
 do clients that retry on a new connection.
 
-The requests of one connection have an order. A repetition that was evaluated again after a later request of its
-connection took effect would see that: a pipeline's LRANGE would miss the list that its DEL has taken away. So such
-numbers name their connection (`number_in_line`), and then the repetition is refused. What the first sending answered is
+The requests of one connection have an order. A retry that was evaluated again after a later request of its
+connection took effect would see that: a pipeline's LRANGE would miss the list that its DEL has removed. So such
+numbers name their connection (`number_in_line`), and then the repetition is refused. The answer to the first attempt is
 lost, and its outcome unknown. Numbers without a connection have no order among each other.
 
 Two processes may come to share a session, as copies of one: then both give the same number to different requests. The
@@ -39,7 +39,8 @@ cdef enum:
     HEAD_NAME = 3               # the language (machine.pxd)
     HEAD_BYTES = 9              # language and session
     MOST_HEAD_BYTES = 29        # ... and two numbers
-    REPEATED_MS = 43200000      # after it may have been carried out, by a clock that counts while the machine is suspended
+    # The retry period after it may have been executed, by a clock that counts during a suspend.
+    REPEATED_MS = 43200000
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
     """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000

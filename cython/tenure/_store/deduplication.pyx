@@ -24,8 +24,8 @@ cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    SESSION_MS = 86400000       # of what was kept last
-    RENEWED_MS = 3600000        # its end is put off when that is worth so much
+    SESSION_MS = 86400000       # a session's lifetime after its last stored answer
+    RENEWED_MS = 3600000        # the expiry is only renewed if that extends it by this much
     DROPPED = 16                # old answers dropped per write: more than are added, but bounded
 
 
@@ -66,7 +66,7 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     name.size = sizeof(order)
     if not answer.reserve(answer.size + sizeof(below)):
         return False
-    memcpy(answer.data + answer.size, &below, sizeof(below))        # behind it, for as long as it is being kept
+    memcpy(answer.data + answer.size, &below, sizeof(below))        # appended only while the answer is being stored
     value.bytes = answer.data
     value.size = <uint32_t>(answer.size + sizeof(below))
     if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
@@ -83,7 +83,7 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
 
 
 cdef bint is_over(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether the session has its outcome, and this is a copy that was late."""
+    """Whether the session already has this outcome, so that this is a late copy."""
     cdef const Item* item = session_of(s, key)
     cdef uint64_t below
     cdef Element last
@@ -97,7 +97,10 @@ cdef bint is_over(const Store* s, Key key, uint64_t number) noexcept nogil:
 
 
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether a later request of its line took effect. What was kept of those is all there: this one has no outcome yet."""
+    """Whether a later request of its line took effect.
+
+    Their answers are all still stored, since this one has no outcome.
+    """
     cdef const Item* item = session_of(s, key)
     cdef uint64_t kept
     cdef Element one
@@ -132,7 +135,7 @@ cdef bint is_of_another(const Store* s, Key key, uint64_t number) noexcept nogil
 
 
 cdef bint take_kept(const Store* s, Key key, uint64_t number, Vec[char]* answer) noexcept nogil:
-    """Its answer, if it was carried out before."""
+    """Return its stored answer, if it was executed before."""
     cdef const Item* item = session_of(s, key)
     cdef char order[8]
     cdef Element kept
@@ -218,7 +221,7 @@ cdef int evaluate_deduplicated(
 
 
 cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
-    """It changes nothing, so nothing of it is kept."""
+    """It changes nothing, so no answer is stored."""
     cdef uint64_t number, below
     cdef Key inside = take_head(request, size, &number, &below)
     return inside.size != 0 and while_paused_in(s, inside.bytes, inside.size, answer)
@@ -230,7 +233,7 @@ cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept
 
 
 def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
-    """A request that is carried out once, as the number `number` of a session that has all outcomes below `below`."""
+    """Encode a deduplicated request: number `number` of a session that has all outcomes below `below`."""
     cdef char head[MOST_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below)
     return head[:size] + request
@@ -251,5 +254,5 @@ cdef Language language
 memset(&language, 0, sizeof(language))
 language.evaluate = evaluate_deduplicated
 language.resume = resume_deduplicated
-language.beside = answer_while_paused
+language.while_paused = answer_while_paused
 add_language(LANGUAGE_DEDUPLICATED, &language)

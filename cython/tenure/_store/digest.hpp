@@ -1,5 +1,6 @@
-// A digest of bytes, for comparing states between members: fast, the same on every machine, and no defence against people who look
-// for collisions. A state's digest is the sum of the digests of its parts, so that each change costs what it changes.
+// A digest of bytes, for comparing states between members: fast, the same on every machine, but not collision-resistant
+// against an attacker. A state's digest is the sum of the digests of its parts, so that each change costs what it
+// changes.
 #pragma once
 #include <cstddef>
 #include <cstdint>

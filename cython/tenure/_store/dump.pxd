@@ -38,14 +38,14 @@ cdef struct Dump:
     bint over
 
 cdef struct Load:
-    Space* space                # of its own, over the same addresses
+    Space* space                # a separate space in the same address range
     Head head                   # ... and the state that is built there
     Vec[char] waiting           # buffered bytes of an incomplete record
     uint64_t version            # of the whole
     uint64_t index
-    uint32_t database           # of the key at hand
+    uint32_t database           # of the current key
     uint64_t birth              # ... the version that last changed it
-    uint32_t type               # of the collection whose elements come
+    uint32_t type               # of the collection that is being loaded
     Vec[char] key
     int64_t end_ms              # its expiry, which is set after the elements are loaded
     uint64_t elements           # elements still to come
@@ -53,12 +53,13 @@ cdef struct Load:
     bint bad
 
 cdef Dump* dump_new(Versions* v) noexcept nogil                     # of the published state; null without memory
-cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil      # appends about so many; DumpCode
+# Appends about `goal_bytes`; returns a DumpCode.
+cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil
 cdef void dump_free(Dump* d) noexcept nogil
 
-cdef Load* load_new(Versions* beside) noexcept nogil                # null without memory
+cdef Load* load_new(Versions* target) noexcept nogil                # null without memory
 cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # DumpCode
-cdef int load_end(Load* load) noexcept nogil                           # whether all of it came and is sound
+cdef int load_end(Load* load) noexcept nogil                           # checks that the dump is complete and valid
 # Publishes the loaded state. Only on the writer's thread, and not while evaluating. The old state is freed later. False:
 # no memory, and nothing changed.
 cdef bint load_adopt(Load* load, Versions* v) noexcept nogil

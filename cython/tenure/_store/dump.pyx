@@ -1,7 +1,7 @@
 """Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
 
 A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
-in pieces that are cut anywhere: what is not whole yet waits for the next.
+in pieces that are cut anywhere: an incomplete record waits for the next.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
@@ -17,7 +17,7 @@ from tenure._store.elements cimport (
     TYPE_STREAM, TYPE_STRING, Element, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
 )
 from tenure._store.node cimport BY_KEY, DATABASES, Key, Root, item_key
-from tenure._store.space cimport space_beside, space_free, space_merge
+from tenure._store.space cimport space_new_sibling, space_free, space_merge
 from tenure._store.tree cimport cursor_first, cursor_item, cursor_next
 from tenure._store.versions cimport (
     hold_end, retire_tree, versions_commit, versions_forget, versions_free, versions_hold, versions_new, versions_pin,
@@ -26,7 +26,7 @@ from tenure._store.versions cimport (
 
 cdef enum:
     FORMAT = 1
-    FORMAT_WITH_DATE = 2                # the offset of the date stands behind the time
+    FORMAT_WITH_DATE = 2                # the date's offset follows the time
     MAGIC_BYTES = 8
     FIELDS_BYTES = 8 * NUMBER_BYTES     # more than the numbers of a record take
 
@@ -62,7 +62,7 @@ cdef bint put_head(Dump* d, Vec[char]* out) noexcept nogil:
         return False
     memcpy(out.data + out.size, MAGIC, MAGIC_BYTES)
     out.size += MAGIC_BYTES
-    # members that do not know of an offset have none, and read what was written before there was one
+    # without an offset, write the old format, which members of older builds can read
     put_number(out, FORMAT_WITH_DATE if d.hold.root.offset_ms else FORMAT)
     put_number(out, d.hold.root.version)
     put_number(out, d.hold.root.index)
@@ -146,11 +146,11 @@ cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- loads
 
-cdef Load* load_new(Versions* beside) noexcept nogil:
+cdef Load* load_new(Versions* target) noexcept nogil:
     cdef Load* load = <Load*>calloc(1, sizeof(Load))
     if load == NULL:
         return NULL
-    load.space = space_beside(beside.space)
+    load.space = space_new_sibling(target.space)
     if load.space != NULL:
         load.head.versions = versions_new(load.space)
     if load.head.versions == NULL:
@@ -265,7 +265,7 @@ cdef int take_key(Load* load, Reader* r) noexcept nogil:
 
 
 cdef bint put_empty(Load* load) noexcept nogil:
-    """A stream that has lost everything is still there."""
+    """Create an empty stream: a stream exists even without entries."""
     cdef Key any
     any.bytes = b"-"
     any.size = 1
@@ -276,7 +276,7 @@ cdef bint put_empty(Load* load) noexcept nogil:
 
 
 cdef void set_birth(Load* load, Key key) noexcept nogil:
-    """Keys are as old as they were; the nodes that hold them are all of this version, so an old node has no young key."""
+    """Keys keep their versions. All nodes get the dump's version, so no node is older than a key in it."""
     key_find(load.head.versions.base, &load.head.versions.head, load.database, key).birth = load.birth
 
 
@@ -285,7 +285,7 @@ cdef int take_one(Load* load, Reader* r) noexcept nogil:
     if load.stage == 0:
         return take_head(load, r)
     if load.stage == 2:
-        load.bad = True            # something behind the end
+        load.bad = True            # bytes after the end
         return DUMP_MORE
     if load.elements == 0:
         return take_key(load, r)
@@ -322,7 +322,7 @@ cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
     load.waiting.size = r.end - whole
     memmove(load.waiting.data, whole, load.waiting.size)
     if load.waiting.size > <size_t>MOST_VALUE * 2:
-        load.bad = True            # nothing whole is that long
+        load.bad = True            # no valid record is that long
     return DUMP_MALFORMED if load.bad else code
 
 
@@ -336,7 +336,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
     versions_forget(v, v.head.index)
     if load.version < v.committed or not versions_ready(v, 0, 1):
         return False
-    if load.version > v.committed:         # else it is the same state, behind a later entry that changed nothing
+    if load.version > v.committed:         # otherwise it is the same state, after a later entry that changed nothing
         for i in range(<uint32_t>DATABASES):
             retire_tree(v, v.head.databases[i].ends)
             retire_tree(v, v.head.databases[i].keys)
@@ -346,10 +346,10 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
         v.head.time_ms = loaded.time_ms
         v.head.offset_ms = loaded.offset_ms
     if not versions_seal(v, load.index):
-        v.failed = True                 # half of it is done: the member stops
+        v.failed = True                 # the state is half replaced: the member stops
         return False
     versions_commit(v, load.index)
-    versions_free(load.head.versions)      # what is left of it is little: its trees have a new owner
+    versions_free(load.head.versions)      # little is left to free: its trees have a new owner
     load.head.versions = NULL
     space_merge(v.space, load.space)
     load.space = NULL

@@ -86,13 +86,13 @@ cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
 cdef inline int64_t offset_of(uint64_t number) noexcept nogil:
     return <int64_t>(number >> 1) ^ -<int64_t>(number & 1)
 
-# For the subscribers of a channel, at any member, once it is committed; after what this batch changed before.
+# Publishes a message to a channel's subscribers on every member, once it and this batch's earlier changes commit.
 cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil
 
 # The next message of an entry that was applied; `at` begins at its first byte. False: there is no other.
 cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t* kind, Key* channel, Key* text) noexcept nogil
 
-# Whether everything in an entry is of kinds that this build knows, and whole. Changes nothing.
+# Whether an entry is complete and has only effects that this build knows. Changes nothing.
 cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil
 # The effects of an entry, in order. The caller seals.
 cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil

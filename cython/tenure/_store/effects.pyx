@@ -66,7 +66,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
     if size > h.most_value and size > before:
         h.too_large = size
         return False
-    if h.written.size > h.most_value + MOST_BESIDES:        # the log would refuse the entry: nothing more is made for it
+    if h.written.size > h.most_value + MOST_BESIDES:        # the log would refuse the entry, so stop adding to it
         h.too_large = WHOLE_WRITE
         return False
     return True
@@ -149,7 +149,7 @@ cdef Blob* blob_new(Versions* v, uint64_t size) noexcept nogil:
 
 cdef Item* item_new(
         Versions* v, const char* front, Key key, uint32_t type, uint32_t form, const char* value, uint32_t size) noexcept nogil:
-    """`front`: 8 bytes, or null when none stand in front. `value`: null when the caller fills it in."""
+    """`front`: the 8-byte sort prefix, or null. `value`: null if the caller fills it in."""
     cdef uint32_t cut = FRONT_BYTES if front != NULL else 0
     cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + <uint64_t>key.size + size)
     item.birth = v.head.version
@@ -166,7 +166,7 @@ cdef Item* item_new(
 
 
 cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Key value) noexcept nogil:
-    """An item with bytes for a value, which are a blob of their own when they are many."""
+    """Create an item with a string value. A long value goes into a separate blob."""
     cdef Blob* blob
     cdef uint32_t place
     if value.size <= PLAIN_BYTES:
@@ -318,8 +318,7 @@ cdef Trees trees_in(const Item* item) noexcept nogil:
 cdef void put_collection(
         Head* h, uint32_t database, Key key, const Item* old, uint32_t type, const char* value, uint32_t size,
         uint32_t form) noexcept nogil:
-    """The collection of a key is now this; what its trees hold, and are not part of the new ones any more, was retired
-    before."""
+    """Replace a key's collection. Parts of the old trees that the new ones do not share must be retired already."""
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
     cdef Item* mine = <Item*>old
@@ -355,7 +354,7 @@ cdef void tree_put_element(Head* h, Trees* trees, uint32_t type, Key element, Ke
 
 
 cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
-    """The elements of a packed collection in trees."""
+    """Convert a packed collection to trees."""
     cdef Trees trees
     cdef Element element
     cdef Walk w
@@ -581,7 +580,7 @@ cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept no
 # ----------------------------------------------------------------------------------------------------------- applying
 
 cdef bint fits_what_is_there(Head* h, const Change* c) noexcept nogil:
-    """An entry can be whole and still not be one of this state; nothing is written over a value of another type."""
+    """A well-formed entry may still not fit this state. A value of another type is never overwritten."""
     cdef Item* item
     if c.kind != EFFECT_ELEMENT and c.kind != EFFECT_SPLICE:
         return True
@@ -678,6 +677,6 @@ cdef uint64_t state_digest(const Root* root) noexcept nogil:
     cdef uint32_t i
     for i in range(<uint32_t>DATABASES):
         digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest)
-    if root.offset_ms:      # members that do not know of it have none
+    if root.offset_ms:      # a zero offset is left out, so that members of older builds get the same digest
         digest = digest_bytes(<const char*>&root.offset_ms, 8, digest)
     return digest_bytes(<const char*>&root.time_ms, 8, digest)

@@ -38,7 +38,7 @@ cdef inline uint32_t front_bytes(uint32_t type) noexcept nogil:
 cdef inline bint is_packed(const Item* item) noexcept nogil:
     return item.type > TYPE_STRING and item.form == 0
 
-# The value of an item that is no collection: in it, or in its blob.
+# The value of an item that is not a collection: inline, or in its blob.
 cdef Key value_bytes(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_digest(const Item* item) noexcept nogil

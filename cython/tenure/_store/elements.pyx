@@ -87,7 +87,7 @@ cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexce
 # ------------------------------------------------------------------------------------------------------------ walking
 
 cdef bint gather(Walk* w, const char* base, const Item* item) noexcept nogil:
-    """Of a packed collection: where everything stands."""
+    """Find the offsets of all elements of a packed collection."""
     cdef uint32_t at = PACKED_HEAD
     cdef int32_t i
     w.base = base

@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._core.state_machine cimport NativeMachine
 
 cdef class EarlierMachine(NativeMachine):
-    cdef bytes dumped           # of the open dump; None: none is
+    cdef bytes dumped           # the open dump; None if there is none
     cdef Py_ssize_t dumped_to   # what was read of it
     cdef int check_ours(self) except -1
 

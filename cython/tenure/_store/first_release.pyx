@@ -1,7 +1,7 @@
 """What `KeyValueMachine` offered in the first release, for the programs that use it.
 
 That store carried out commands in `apply`, judged keys by a clock that the reader named, and had a timestamp for each command.
-Today's decides before the log and keeps the group's time in its state, so each of these says the same by other means. They
+Today's decides before the log and keeps the group's time in its state, so these methods emulate the old behaviour. They
 concern database 0: the first release had no other.
 """
 
@@ -80,7 +80,7 @@ cdef class EarlierMachine(NativeMachine):
 
     @property
     def ceiling_ts(self) -> int:
-        """0: the group agrees on no timestamp that reads must stay below. They are judged by the state."""
+        """Always 0: the group has no timestamp ceiling for reads any more."""
         return 0
 
     @property
@@ -96,12 +96,12 @@ cdef class EarlierMachine(NativeMachine):
         return 0
 
     def apply(self, bytes command not None) -> bytes:
-        """Carry out what a `KeyValue` gives its engine to propose; the encoded answer. ValueError: it is no request."""
+        """Execute a request of a `KeyValue`, and return the encoded answer. Raises ValueError for anything else."""
         self.check_ours()
         return HostByHand(self, lent=True).propose(command) if command else b""
 
     def lead(self, uint64_t term) -> None:
-        """What an engine says when its member leads."""
+        """Tell the machine that its member leads."""
         self.check_ours()
         self.machine.evaluation.lead(self.machine.self, term, self.index)
 
@@ -153,7 +153,7 @@ cdef class EarlierMachine(NativeMachine):
             self.machine.dump_close(dump)
 
     def load(self, pieces) -> None:
-        """Replace everything by a dump, given as pieces; ValueError, and no change, when it is not whole and sound."""
+        """Replace everything by a dump, given as pieces; ValueError, and no change, if it is incomplete or damaged."""
         cdef void* load
         cdef int code = MACHINE_OK
         self.check_ours()
@@ -170,7 +170,7 @@ cdef class EarlierMachine(NativeMachine):
             if code == MACHINE_OK:
                 code = self.machine.load_adopt(self.machine.self, load)
             if code == MACHINE_MALFORMED:
-                raise ValueError("not a whole and sound dump")
+                raise ValueError("the dump is incomplete or damaged")
             if code == MACHINE_NO_MEMORY:
                 raise MemoryError("no memory for a store")
         finally:

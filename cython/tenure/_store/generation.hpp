@@ -1,5 +1,5 @@
-// Tells a process from its forked children by one load (A2, A3). The word lies in a page that the kernel zeroes in a child,
-// which also covers clone() and _Fork(), where no fork handler runs.
+// Tells a process from its forked children by one load (A2, A3). The word is in a page that the kernel zeroes in a
+// child, which also covers clone() and _Fork(), where no fork handler runs.
 #pragma once
 #include <pthread.h>
 #include <sys/mman.h>

@@ -25,7 +25,7 @@ from tenure._store.tree cimport (
 
 cdef enum:
     PAGE_BYTES = 1 << 18
-    LOOKED_AT = 10000           # keys of one page, whether they are shown or not
+    LOOKED_AT = 10000           # the most keys that one page examines
     ELEMENTS_DESCRIBED = 10
 
 
@@ -49,9 +49,9 @@ cdef dict describe_item(const char* base, const Item* item, uint32_t most_bytes)
 
 
 @cython.final
-@cython.no_gc_clear             # its end needs the view, also as part of a cycle that is collected
+@cython.no_gc_clear             # its destructor needs the view, even when a cycle is collected
 cdef class Snapshot:
-    """The newest committed state of a view, held until this object goes. Fence first."""
+    """The newest committed state of a view, held until this object is freed. Take a fence first."""
     cdef View view              # None until the state is held
     cdef Held held
     cdef const char* base
@@ -80,7 +80,7 @@ cdef class Snapshot:
         return self.root(0).time_ms
 
     def is_settled(self, uint32_t database=0) -> bool:
-        """Whether nothing in it has ended by this machine's clock alone."""
+        """Whether none of its keys has expired by this machine's clock alone."""
         return self.overdue_ms(database) == 0
 
     def overdue_ms(self, uint32_t database=0) -> int:
@@ -162,7 +162,7 @@ cdef class Snapshot:
                 cursor_back(&c)
             else:
                 cursor_next(&c)
-        # backwards, `end` is the key behind the next one
+        # when going backwards, `end` is the key after the next one
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
 
     def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t most_bytes, uint32_t database=0):

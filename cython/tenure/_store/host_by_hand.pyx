@@ -32,7 +32,7 @@ cdef class HostByHand:
         else:
             self.machine = machine.take()
         if self.machine.self == NULL or self.machine.evaluation == NULL:
-            raise ValueError("somebody has this machine, or it decides in apply")
+            raise ValueError("this machine is already in use, or it does not evaluate requests")
         self.under_way = []
         self.lead()
 
@@ -59,7 +59,7 @@ cdef class HostByHand:
         self.commit()
 
     def evaluate(self, bytes request not None, int64_t wall_ms=0) -> bytes:
-        """The answer, which may not be told before `commit`. ValueError: it is no request."""
+        """Evaluate a request. Its answer is valid only after `commit`. Raises ValueError for an invalid request."""
         cdef Vec[char] answer
         cdef int code
         memset(&answer, 0, sizeof(answer))

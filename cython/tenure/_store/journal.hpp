@@ -14,10 +14,10 @@ constexpr int JOURNAL_LANDMARKS = 256;
 
 struct Journal {
     std::atomic<uint32_t> holders{1};
-    alignas(64) std::atomic<uint64_t> oldest;   // words since the beginning: what is behind it is there
+    alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> version;              // of the state to which the records up to `newest` lead
-    std::atomic<uint32_t> readers;              // those that want to be woken
+    std::atomic<uint32_t> readers;              // readers that want to be woken
     Wakeup wakeup;
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;
@@ -31,7 +31,7 @@ struct Journal {
 inline Journal* journal_make(uint64_t words) noexcept {
     Journal* j = new (std::nothrow) Journal();
     if (j == nullptr) return nullptr;
-    void* ring = std::calloc(words, sizeof(uint64_t));  // pages come as they are written
+    void* ring = std::calloc(words, sizeof(uint64_t));  // pages are only allocated when they are written
     if (ring == nullptr) {
         delete j;
         return nullptr;

@@ -44,8 +44,8 @@ cdef enum JournalCode:
 cdef inline uint64_t journal_bytes() noexcept nogil:
     return sizeof(Journal) + 8 * JOURNAL_WORDS
 
-# An empty journal behind `version`, with one holder; null without memory. `memory` is null, or `journal_bytes()` that the
-# caller owns and that outlive every holder.
+# An empty journal that starts after `version`, with one holder; null without memory. `memory` is null, or
+# `journal_bytes()` that the caller owns and that outlive every holder.
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
 cdef void journal_retain(Journal* j) noexcept nogil
 cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; null is fine
@@ -58,7 +58,7 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # ---- any thread
 
-# The record at a place; `head`: without its entry.
+# Reads the record at a position. `head`: without its entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
 # From the record at `at`, skips most of the records that end before `version`, without reading each.
 cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

@@ -45,14 +45,14 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
 
 cdef void publish(Journal* j, uint64_t newest, uint64_t version) noexcept nogil:
     j.newest.store(newest, memory_order_release)        # release: the words before it
-    # seq_cst: a thread that begins to wait says so, and then looks once more; one of us sees the other
+    # seq_cst: a thread that begins to wait announces that, and then checks once more; one of us sees the other
     j.version.store(version, memory_order_seq_cst)
     if j.readers.load(memory_order_seq_cst):
         wakeup_notify(&j.wakeup)
 
 
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
-    # relaxed: our own word. A reader that stood at the end did not see this
+    # relaxed: our own word. A reader that was at the end did not see this
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
     publish(j, newest, version)

@@ -1,4 +1,4 @@
-"""Keyspace events: messages about a key, which the leader puts into the log beside the change itself.
+"""Keyspace events: messages about a key, which the leader puts into the log along with the change itself.
 
 The setting `notify-keyspace-events` selects them by Redis's letters, and is stored in the group's own database. While it is
 empty, changes are not recorded. `_redis/keyspace_events.pyx` names the events of Redis commands.
@@ -12,7 +12,7 @@ from tenure._store.node cimport Key, Root
 cdef enum EventFlag:
     # Bits, in the order of LETTERS.
     NOTIFY_BY_KEY = 1 << 0      # K: to a channel of the key's name
-    NOTIFY_BY_EVENT = 1 << 1    # E: ... of the event's
+    NOTIFY_BY_EVENT = 1 << 1    # E: to a channel of the event's name
     NOTIFY_GENERIC = 1 << 2
     NOTIFY_STRING = 1 << 3
     NOTIFY_LIST = 1 << 4
@@ -28,7 +28,7 @@ cdef enum EventFlag:
 
 # Parses the setting. False: a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
-# As a state has them, for `Head.event_flags`; 0: none.
+# The flags that a state has stored, for `Head.event_flags`; 0: none.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil
 cdef bint event_flags_set(Head* h, Key letters) noexcept nogil         # as an effect; False: there is no room

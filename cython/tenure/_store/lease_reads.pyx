@@ -7,9 +7,10 @@ Each call takes a fence of its own and only then pins a state:
 
     lease word -> clock -> comparison -> applied index (acquire) -> state
 
-The machine publishes a state before its applied index, so the state is at least as new as that index, which covers whatever
-anybody was told before the call began. The lease need not be checked again after the lookup: the instant of the
-comparison lies within the call, and at that instant the answer was true. So a thread may stand still between any two steps.
+The machine publishes a state before its applied index, so the state is at least as new as that index, which covers
+whatever any client was told before the call began. The lease need not be checked again after the lookup: the instant of
+the comparison lies within the call, and at that instant the answer was true. So a thread may be paused between any
+two steps.
 
 A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
 
@@ -73,7 +74,7 @@ cdef class ReaderCell:
 
 
 cdef class LeaseReads:
-    """The base of `tenure.coordinator.KeyValue`, which has the general way.
+    """The base of `tenure.coordinator.KeyValue`, which implements the general path.
 
     The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease, a key's expiry
     is in doubt, or an argument is unusual or invalid.
@@ -83,7 +84,7 @@ cdef class LeaseReads:
     cdef ReaderCell cell            # in an attached process
 
     def __init__(self, ClosableFence fence, machine):
-        """Without a `fence`, everything goes the general way unless `machine` is a `ReaderCell`."""
+        """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell`."""
         if fence is not None:
             self.view = (<KeyValueMachine?>machine).view
             self.fence = fence

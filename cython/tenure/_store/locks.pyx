@@ -131,7 +131,7 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
     cdef Key key
     key_of(name, &key)
     if key.size > MOST_NAME:
-        raise ValueError(f"a lock's name has {MOST_NAME} bytes at most")
+        raise ValueError(f"a lock's name has at most {MOST_NAME} bytes")
     memset(&out, 0, sizeof(out))
     out.data = head
     put_number(&out, LANGUAGE_LOCK)
@@ -144,7 +144,7 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
 
 
 def kind_of(bytes request not None) -> int:
-    """What is asked of a lock; 0: this is about something else."""
+    """The kind of a lock request; 0 if it is not one."""
     return request[1] if len(request) > 1 and request[0] == LANGUAGE_LOCK else 0
 
 

@@ -25,7 +25,7 @@ cdef struct Language:
     int (*evaluate)(
         Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
     int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil       # null: nothing pauses
-    bint (*beside)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
+    bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
 
 
 # Removes some keys that have expired by the current atomic write's time. True: there are more, or no `room`.
@@ -45,7 +45,7 @@ cdef Journal* journal_of(const Store* s) noexcept nogil        # null: no machin
 cdef class KeyValueMachine(EarlierMachine):
     cdef readonly object view   # a `LocalView`, untyped so that this file's users do not depend on `reading.pxd`
     cdef Store* store           # held by the view: reads go on after a host has taken the machine over
-    cdef Journal* journal       # the same of what was applied lately
+    cdef Journal* journal       # recently applied entries; also held by the view
     # Takes over one holder of `store`, in place of what it had. `journal_memory`: as `journal_new` takes it.
     cdef int open(self, Store* store, void* journal_memory=*) except -1
     cdef const Root* pin(self, int32_t* slot, uint32_t database) except NULL

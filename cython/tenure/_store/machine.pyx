@@ -69,7 +69,7 @@ cdef void hear_nothing(void* self, uint32_t kind, Key channel, Key text) noexcep
 
 
 cdef Journal* journal_of(const Store* s) noexcept nogil:
-    """It stands among the store's listeners, though messages are nothing to it."""
+    """The journal is one of the store's listeners, although it ignores messages."""
     cdef size_t i
     for i in range(s.listeners.size):
         if s.listeners.data[i].tell == hear_nothing:
@@ -222,7 +222,7 @@ cdef int machine_resume(void* self, Vec[char]* answer, bint give_up) noexcept no
 
 cdef bint while_paused_in(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
     cdef uint8_t name = <uint8_t>request[0] if size else 0
-    return name < LANGUAGES and languages[name].beside != NULL and languages[name].beside(s, request, size, answer)
+    return name < LANGUAGES and languages[name].while_paused != NULL and languages[name].while_paused(s, request, size, answer)
 
 
 cdef bint machine_while_paused(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
@@ -338,7 +338,7 @@ evaluation.lead = machine_lead
 evaluation.follow = machine_follow
 evaluation.evaluate = machine_evaluate
 evaluation.resume = machine_resume
-evaluation.beside = machine_while_paused
+evaluation.while_paused = machine_while_paused
 evaluation.woken = machine_woken
 evaluation.patience_ms = machine_patience_ms
 evaluation.forget = machine_forget
@@ -469,7 +469,8 @@ cdef class KeyValueMachine(EarlierMachine):
                 end_ms = 0 if item == NULL else date_of(root, end_of(item))
                 if item == NULL or end_ms > until_ms:
                     return 0, found
-                if <size_t>len(found) >= most and end_ms != last_ms:    # none of those that end together is left out
+                # Keys with the same expiry are never split between two pages.
+                if <size_t>len(found) >= most and end_ms != last_ms:
                     return last_ms, found
                 if end_ms > after_ms:
                     name = item_key(item, BY_KEY)
@@ -487,7 +488,7 @@ cdef class KeyValueMachine(EarlierMachine):
         return count
 
     def hold(self):
-        """The newest committed state, for as long as the object that is returned: a `tenure._store.held_state.Snapshot`."""
+        """Hold the newest committed state until the returned `tenure._store.held_state.Snapshot` is freed."""
         return Snapshot(self.view)
 
     def count(self, uint32_t database=0) -> int:

@@ -1,4 +1,4 @@
-// The memory that a member shares with attached processes, and the system calls on it that Cython cannot say.
+// The memory that a member shares with attached processes, and the system calls on it that Cython cannot express.
 // docs/design/0012-attached-processes.md has the rules A1 to A13.
 #pragma once
 #include <fcntl.h>
@@ -13,14 +13,14 @@
 namespace tenure {
 
 constexpr uint32_t HOLD_CELLS = 1 << 16;
-// A6: freed memory may name any place (64 GiB) and any size behind it (4 GiB), so all of that must be readable.
+// A6: freed memory may name any place (64 GiB) and any size after it (4 GiB), so all of that must be readable.
 constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
 // In the store's memory. The member's loop writes it, attached processes read it.
 struct Words {
     LeaseWord lease;                            // a copy of the member's; A2: in no registry, so no fork handler clears it
     alignas(64) std::atomic<int64_t> applied;
-    alignas(64) std::atomic<uint32_t> round;    // a futex that moves on after `applied`
+    alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
     alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex of the loop's thread
     // The kernel walks this list when that thread dies. It is not in private memory, which the OOM reaper may take earlier.
     robust_list_head robust_head;
@@ -96,7 +96,7 @@ inline SlotPage* slot_page_map(int fd) noexcept {
     return static_cast<SlotPage*>(keep_from_children(at, sizeof(SlotPage)));
 }
 
-// READABLE_BYTES: the file, and zeros behind it.
+// Maps READABLE_BYTES: the file, followed by zeros.
 inline char* store_map(int fd, size_t bytes) noexcept {
     void* at = mmap(nullptr, READABLE_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (at == MAP_FAILED) return nullptr;

@@ -6,13 +6,14 @@ member of a sorted set is in one tree by member and in another by score. Both tr
 
     item    birth u64, key_size u32, value_size u16, form u8, type u8, key (its first `front` bytes included), value
 
-A *node* is an array of up to 32 entries behind the bytes that all keys in it begin with:
+A *node* is an array of up to 32 entries after the common prefix of its keys:
 
     node    birth u64, skip u32, level u8, room u8, count u8, shape u8, prefix (to 8 bytes),
             heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
 
-A *head* is the next bytes of a key behind the prefix, as a number that orders like them, so that a search reads keys only
-where heads are equal. Entry 0 of an inner node has no separator. `shape` tells where keys begin and whose the items are.
+A *head* is the next bytes of a key after the prefix, as a number that orders like them, so that a search reads keys
+only where heads are equal. Entry 0 of an inner node has no separator. `shape` tells where keys begin and whose the
+items are.
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
@@ -21,14 +22,14 @@ from tenure._store.space cimport space_at
 
 cdef enum:
     ENTRIES = 32                # of a node, at most
-    STEP = 4                    # room for entries grows by so many
+    STEP = 4                    # a node's capacity grows in steps of this size
     MOST_LEVELS = 24
-    SKIP_MOST = 1024            # bytes that a node leaves out of its keys
+    SKIP_MOST = 1024            # the longest common prefix that a node stores
     DATABASES = 17              # 16 that clients choose from, and one of the group's own
     OWN_DATABASE = 16
 
 cdef enum Shape:
-    # Bits: SHORT = keys begin behind the first 8 bytes of what an item holds; BORROWS = the items are another tree's.
+    # Bits: SHORT = keys begin after an item's first 8 bytes; BORROWS = the items belong to another tree.
     BY_ALL = 0
     BY_KEY = 1                  # SHORT
     BY_FRONT = 2                # BORROWS
@@ -47,13 +48,13 @@ cdef enum Form:
 
 cdef struct Item:
     uint64_t birth              # the version that made it
-    uint32_t key_size           # the 8 bytes in front of some included
+    uint32_t key_size           # including the sort prefix, if any
     uint16_t value_size
     uint8_t form                # Form
     uint8_t type                # the value's data type
 
 cdef struct Blob:
-    uint32_t references         # items; the writer's thread alone counts
+    uint32_t references         # from items; only the writer's thread changes it
     uint32_t size
     uint64_t digest
 

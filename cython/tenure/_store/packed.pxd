@@ -33,7 +33,7 @@ cdef uint64_t packed_digest(const char* bytes) noexcept nogil
 cdef Place packed_at(const char* bytes, uint32_t at) noexcept nogil
 cdef inline uint32_t packed_next(const Place* place) noexcept nogil:
     return place.key_at + place.key_size + place.value_size
-# Where the element whose key, without its first `cut` bytes, is `key` stands; False when there is none.
+# Finds the element whose key, without its first `cut` bytes, is `key`. False if there is none.
 cdef bint packed_find(const char* bytes, Key key, uint32_t cut, Place* place) noexcept nogil
 # Writes a packed value into `out` (cleared): `source` (may be empty: size 0) without the element at `without` (null: all
 # of them), and with a new one in its place in the order (null: none). `digest` is the new sum. False: without memory.

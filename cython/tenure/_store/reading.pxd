@@ -3,7 +3,7 @@
 A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
 
 A key that has expired by a member's clock alone is UNDECIDED: another member may still see it. The group settles it: a request
-that reads the key removes it, or says by the group's time that it lives, and `settled` reads judge by nothing else.
+that reads the key removes it, or finds by the group's time that it has not expired. `settled` reads use only the state.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -63,7 +63,7 @@ cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
 # What is left of the TTL of a key of any type; -1: it has none; None, UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
-cdef Root view_root(View view) except *                 # for its numbers: its trees may be gone already
+cdef Root view_root(View view) except *                 # only its counters may be used: its trees may be gone already
 
 # ---- a held state
 

@@ -36,8 +36,8 @@ cdef extern from "tenure/_store/generation.hpp" namespace "tenure" nogil:
     uint64_t generation_now() noexcept
 
 cdef enum:
-    LARGE_BYTES = 1 << 18       # a copy of so much takes long enough to let other threads run
-    PINNED_ATTEMPTS = 2         # a read that was revoked so often takes a hold, which is never revoked
+    LARGE_BYTES = 1 << 18       # a copy of this size takes long enough to release the GIL for it
+    PINNED_ATTEMPTS = 2         # a read that was revoked this often takes a hold, which is never revoked
     POLL_US = 2000
 
 cdef struct Pin:
@@ -67,7 +67,7 @@ if not generation_open():
 
 cdef int key_of(bytes data, Key* key) except -1:
     if <size_t>len(data) > UINT32_MAX:
-        raise InvalidArgument("key: it is longer than 32 bits can say", field="key")
+        raise InvalidArgument("key: must be shorter than 4 GiB", field="key")
     key.bytes = data
     key.size = <uint32_t>len(data)
     return 0
@@ -110,7 +110,7 @@ cdef inline bint is_intact(Pin pin) noexcept:
 
 
 cdef inline void unpin(Pin pin) noexcept:
-    pin.slot.version.store(NO_VERSION, memory_order_release)    # release: what was read was read before
+    pin.slot.version.store(NO_VERSION, memory_order_release)    # release: the reads happen before the slot is freed
 
 
 cdef Root view_root(View view) except *:

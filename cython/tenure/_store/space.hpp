@@ -1,5 +1,5 @@
-// What Cython cannot say about the space: the reserved stretch of addresses, giving pages back, and telling AddressSanitizer
-// which blocks are free. The logic is in `space.pyx`.
+// The parts of the space that Cython cannot express: reserving the address range, returning pages, and telling
+// AddressSanitizer which blocks are free. The logic is in `space.pyx`.
 #pragma once
 #include <fcntl.h>
 #include <sched.h>
@@ -57,12 +57,12 @@ inline void space_unmap(char* base, std::size_t bytes, int fd) noexcept {
     if (fd >= 0) close(fd);
 }
 
-// The pages go back to the machine; read again they are zeros. A wish: pages that stay are only memory.
+// Returns the pages to the system; they read as zeros afterwards. Best effort: a failure only costs memory.
 inline void pages_give_back(char* begin, std::size_t bytes, bool shared) noexcept {
     madvise(begin, bytes, shared ? MADV_REMOVE : MADV_DONTNEED);
 }
 
-// A wish as well.
+// Best effort, too.
 inline void pages_want_huge(char* begin, std::size_t bytes) noexcept {
 #if defined(MADV_HUGEPAGE)
     madvise(begin, bytes, MADV_HUGEPAGE);

@@ -9,7 +9,7 @@ Blocks come from slabs of 1 MiB, each for one block size; a larger block takes w
 `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
 
 One thread allocates and frees. A second thread can build concurrently with its own lists in the same range
-(`space_beside`) until the two are merged. Only `space_ready` can fail. After it succeeds, the requested bytes are
+(`space_new_sibling`) until the two are merged. Only `space_ready` can fail. After it succeeds, the requested bytes are
 available in blocks of any size, so a change that has begun always completes.
 """
 
@@ -32,7 +32,7 @@ cdef enum:
 
 cdef struct Slab:
     uint32_t free                   # place of a block that was given back, which names the next; 0 = none
-    uint32_t cut                    # bytes of it that were ever handed out
+    uint32_t cut                    # bytes of the slab that were ever handed out
     uint32_t used                   # blocks in use; of slabs that one block takes, how many
     uint32_t next                   # slab of the same size with room; 0 = none
     uint32_t previous
@@ -43,23 +43,23 @@ cdef struct Region:
     # The addresses, and which slabs are taken.
     char* base
     int fd                          # of the memory as a file; -1 = this process's own
-    uint32_t slabs_count            # addresses there are
-    uint32_t slabs_cut              # that were ever used; the rest is untouched
+    uint32_t slabs_count            # the number of slabs in the address range
+    uint32_t slabs_cut              # slabs that were ever used; the rest is untouched
     uint32_t slabs_free             # below `slabs_cut`
     uint32_t search_from            # no slab below it is free
     Slab* slabs
     SlabLock lock                   # of the four fields above, for the few instructions that find or drop slabs
-    uint32_t spaces                 # that have it
+    uint32_t spaces                 # the number of spaces that share it
 
 cdef struct Space:
     char* base                      # the region's
     Slab* slabs
     Region* region
     uint32_t with_room[SIZES]       # head of the list of slabs, by size
-    uint32_t emptied                # head of those whose memory may go back to the machine, or serve again
+    uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
     uint64_t in_use                 # bytes handed out, in full blocks
     uint64_t taken                  # blocks that it has ever handed out
-    uint64_t given                  # ... and that came back to it
+    uint64_t given                  # blocks that were ever freed
     uint64_t limit                  # `in_use` does not grow beyond it; by space_ready
 
 
@@ -71,14 +71,14 @@ cdef inline uint32_t space_place(const char* base, const void* at) noexcept nogi
     return <uint32_t>((<const char*>at - base) >> 4)
 
 
-# `shared`: memory that other processes could map. Null when the machine gives no addresses. `limit`: bytes; 0 = as many
+# `shared`: memory that other processes could map. Null if no addresses can be reserved. `limit`: bytes; 0 = as many
 # as there are addresses.
 cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil
 cdef void space_free(Space* space) noexcept nogil       # with its last space the region goes, and everything in it
 # In a forked child that did not inherit the mapping: closes its file, which would keep the memory after the parent's end.
 cdef void space_disown(Space* space) noexcept nogil
 # Another space of the same region, for one other thread; null without memory.
-cdef Space* space_beside(Space* space) noexcept nogil
+cdef Space* space_new_sibling(Space* space) noexcept nogil
 # Merges `other` into `space` and frees it. Neither may be in use.
 cdef void space_merge(Space* space, Space* other) noexcept nogil
 # Whether `bytes` more can certainly be taken, by blocks of at most `bytes` each.
@@ -86,7 +86,7 @@ cdef bint space_ready(const Space* space, uint64_t bytes) noexcept nogil
 # Allocates a block of at least `bytes`. Call space_ready first.
 cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
 cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
-# Give memory of up to `limit` emptied slabs back to the machine; whether there are more.
+# Returns the memory of up to `limit` empty slabs to the system. True if there are more.
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # The memory that a block of `bytes` really takes.
 cdef uint64_t space_room(uint64_t bytes) noexcept nogil

@@ -41,7 +41,7 @@ cdef enum:
 
 
 cdef inline uint32_t size_of(uint64_t bytes) noexcept nogil:
-    """Which of SIZES holds so many bytes, above 0."""
+    """The size class for `bytes`, which must be above 0."""
     cdef int top, step
     if bytes <= EVEN_BYTES:
         return <uint32_t>((bytes + 15) >> 4) if bytes else 1
@@ -104,7 +104,7 @@ cdef uint32_t search(Region* r, uint32_t count) noexcept nogil:
 
 
 cdef uint32_t find_slabs(Region* r, uint32_t count, uint8_t size) noexcept nogil:
-    """So many free slabs side by side, taken; they are there (`space_ready`)."""
+    """Take a run of `count` free slabs. `space_ready` has ensured that there is one."""
     cdef uint32_t first, i
     r.lock.lock()
     first = search(r, count)
@@ -124,7 +124,7 @@ cdef inline void set_size(Region* r, uint32_t number, uint32_t size) noexcept no
 
 
 cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
-    """Nothing is in it any more. Its size stays, or becomes one: it is still this space's."""
+    """Record an empty slab. It keeps a size, which marks it as still belonging to this space."""
     cdef Slab* slab = &s.slabs[number]
     if slab.size == 0:
         set_size(s.region, number, 1)
@@ -138,7 +138,7 @@ cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
 
 
 cdef uint32_t take_emptied(Space* s) noexcept nogil:
-    """The one that was emptied last, which the caches may still know."""
+    """Take the most recently emptied slab, which may still be in the caches."""
     cdef uint32_t number = s.emptied
     s.emptied = s.slabs[number].next
     if s.emptied:
@@ -223,7 +223,7 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
 
 
 cdef inline void take_memory(char* slab, uint64_t cut, uint64_t end) noexcept nogil:
-    """For a block from `cut` to `end`: whole steps, but for the first of a slab, which comes page by page."""
+    """For a block from `cut` to `end`: whole steps, except for the first of a slab, which comes page by page."""
     cdef uint64_t first = max((cut + STEP - 1) // STEP, <uint64_t>1) * STEP
     cdef uint64_t last = (end + STEP - 1) // STEP * STEP
     if first < last:
@@ -297,14 +297,14 @@ cdef Region* region_new(bint shared) noexcept nogil:
     if r == NULL:
         return NULL
     r.slabs_count = MOST_SLABS
-    while r.slabs_count >= FEWEST_SLABS:    # a machine may limit addresses, too
+    while r.slabs_count >= FEWEST_SLABS:    # the system may limit the address space, too
         r.base = space_map(<uint64_t>r.slabs_count * SLAB_BYTES, SLAB_BYTES * 2, shared, &r.fd)
         if r.base != NULL:
             break
         r.slabs_count >>= 1
     if r.base != NULL:
         r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
-    r.slabs_cut = r.search_from = 1         # slab 0 stays empty: place 0 is nothing
+    r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because place 0 is null
     if r.slabs != NULL:
         return r
     region_free(r)
@@ -347,7 +347,7 @@ cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil:
     return s
 
 
-cdef Space* space_beside(Space* space) noexcept nogil:
+cdef Space* space_new_sibling(Space* space) noexcept nogil:
     cdef Space* s = space_of(space.region)
     if s != NULL:
         s.limit = space.limit

@@ -28,7 +28,7 @@ cdef struct Listener:
     void (*touch)(void* self, Key key, bint all) noexcept nogil
 
 cdef struct Deduplication:
-    # The request at hand, if it may be repeated; see deduplication.pxd.
+    # The current request, if it is deduplicated; see deduplication.pxd.
     char name[12]               # the key of its session
     uint64_t number
     uint64_t below
@@ -44,8 +44,8 @@ cdef struct Store:
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
     size_t write_begins_at              # where the current atomic write begins in it
-    uint8_t paused_language     # of the request that goes on (machine.pyx); 0 = none does
-    void* paused                # ... and how far it has come: that language's
+    uint8_t paused_language     # of the paused request (machine.pyx); 0 = none
+    void* paused                # ... and its state, which that language owns
     Deduplication dedup
     Vec[Listener] listeners
     uint32_t holders            # references: the host's and the readers'
@@ -58,7 +58,8 @@ cdef struct Store:
 cdef enum ApplyCode:
     APPLIED = 0
     APPLY_FULL = 1              # no memory: the member stops
-    APPLY_UNKNOWN = 2           # an effect that this build does not know, or damage: the member stops, its data stay whole
+    # An effect that this build does not know, or damage: the member stops, its data stays intact.
+    APPLY_UNKNOWN = 2
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil         # with one holder; null without memory
 cdef Store* store_retain(Store* store) noexcept nogil              # any thread that holds it

@@ -41,8 +41,8 @@ cdef extern from *:
     bint let_go(uint32_t* holders) noexcept nogil
 
 cdef enum:
-    DATE_TOLERANCE_MS = 200     # of the median wall clock, before the date follows it
-    DATE_PATIENCE_MS = 60000    # ... and for how long: a clock that is set right again moves nothing
+    DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
+    DATE_PATIENCE_MS = 60000    # ... and for how long, so that a clock that is soon corrected moves nothing
 
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
@@ -259,7 +259,7 @@ cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcep
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
     cdef bint room = put_event(&s.head, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
-    s.head.changed.size = min(noted, s.head.changed.size)       # it is told already
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
     s.expired_keys += room and database != OWN_DATABASE
     return room
 

@@ -58,7 +58,7 @@ cdef object shown(const char* base, const Item* item):
 
 @cython.final
 cdef class DumpByHand:
-    """A committed state in pieces, read by one thread while the store goes on."""
+    """Reads a committed state in pieces, on one thread, while the store keeps changing."""
     cdef Store* store
     cdef Dump* dump
     cdef size_t goal_bytes
@@ -98,7 +98,7 @@ cdef class DumpByHand:
 
 @cython.final
 cdef class StoreByHand:
-    """One member's store. Changing methods return None or raise StoreFull. Each call of `unit` begins an atomic write."""
+    """One member's store. Changing methods return None or raise StoreFull."""
     cdef Store* store
     cdef Savepoint savepoint
 
@@ -124,7 +124,7 @@ cdef class StoreByHand:
         """All members know the kinds of effects up to this one."""
         self.store.head.kinds = kinds
 
-    def unit(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
+    def begin_atomic_write(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
         """Begin an atomic write."""
         store_atomic_write(self.store, wall_ms, &self.savepoint if undoable else NULL)
 

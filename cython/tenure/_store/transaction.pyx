@@ -95,7 +95,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
 # -------------------------------------------------------------------------------------------------- what is to be written
 
 cdef bint frees_room(const Store* s, Reader r, uint32_t database) noexcept nogil:
-    """Whether the writes that `r` stands before take no more than what they replace or drop: then a full store takes them."""
+    """Whether the writes at `r` take no more room than they free, so that a full store can accept them."""
     cdef const char* base = s.versions.base
     cdef uint64_t count = take_number(&r), taken = 0, freed = 0
     cdef const Item* item

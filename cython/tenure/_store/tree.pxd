@@ -2,7 +2,7 @@
 
 A tree is the place of its root node; 0 is the empty tree. Reading needs the space's first address and a root that is held
 (`versions.pxd`), on any thread. Changing makes new nodes for the path from the root to the key, or changes those in place
-that no other version shares; it is the writer's alone, and never fails after `versions_ready`.
+that no other version shares; only the writer does it, and never fails after `versions_ready`.
 
 Order is that of the bytes, shorter first. Counts of every subtree give ranks in logarithmic time.
 """
@@ -42,8 +42,8 @@ cdef void cursor_back(Cursor* c) noexcept nogil
 
 # ---- changing: the writer
 
-# Puts an item where its key says and returns the one that was there, or null. What was there is the caller's to retire:
-# it may lie in another tree as well. `shape`: of the tree, for its first node.
+# Puts an item where its key says and returns the one that was there, or null. The caller retires the old item, which
+# may be in another tree as well. `shape`: of the tree, for its first node.
 cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil
 # Takes the item of a key out and returns it, or null; the caller retires it.
 cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil

@@ -1,7 +1,7 @@
-"""Searching, changing and walking a copy-on-write B+tree. See `tree.pxd` and, for how a node lies in memory, `node.pxd`.
+"""Searching, changing and walking a copy-on-write B+tree. See `tree.pxd` and, for the layout of a node, `node.pxd`.
 
     separators: every key of child i - 1 < separator i <= every key of child i          (the first child has none)
-    heads[i] == the bytes of key i behind the node's prefix, as a number                (0 where a key has none there)
+    heads[i] == the bytes of key i after the node's prefix, as a number                (0 where a key has none there)
     counts[i] == how many keys are below child i
 """
 
@@ -16,12 +16,12 @@ from tenure._store.space cimport fetch, space_place, space_take, swapped64
 from tenure._store.versions cimport is_fresh, retire_item, retire_node
 
 cdef enum:
-    LINE = 64                   # bytes that come from memory together
-    LEAF_LINES = 4              # of a node that a search goes on to: heads mostly
+    LINE = 64                   # a cache line
+    LEAF_LINES = 4              # cache lines to prefetch of the next node in a search: mostly its heads
 
 cdef struct Turn:
     # One node on the way to a key.
-    uint32_t* link              # where the node hangs
+    uint32_t* link              # the link that points to the node
     int32_t at                  # the child that was taken
 
 
@@ -40,7 +40,7 @@ cdef inline uint32_t common_bytes(Key a, Key b) noexcept nogil:
 
 
 cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
-    """The next 8 bytes of the key behind `skip`, as a number that orders like them; zeros where there are none."""
+    """The next 8 bytes of the key after `skip`, as a number that orders like them; zeros where there are none."""
     cdef uint64_t x = 0
     cdef uint32_t i
     if k.size >= <uint64_t>skip + 8:
@@ -124,7 +124,7 @@ cdef inline int32_t below_in_leaf(const char* base, const Node* n, Key k, uint64
 
 
 cdef inline int against_prefix(const Node* n, Key k) noexcept nogil:
-    """Below 0, above 0: the key is before, behind everything here; 0: it begins as all keys here do."""
+    """Negative or positive: the key is before or after all keys here. 0: it has their common prefix."""
     cdef uint64_t a, b
     cdef int order
     if n.skip == 0:
@@ -315,7 +315,7 @@ cdef void cursor_next(Cursor* c) noexcept nogil:
         n = c.nodes[c.depth - 1]
         c.at[c.depth - 1] += 1
         if c.at[c.depth - 1] < n.count:
-            if c.at[c.depth - 1] + 1 < n.count:     # the next leaf is on its way while this one is read
+            if c.at[c.depth - 1] + 1 < n.count:     # prefetch the next leaf while this one is read
                 fetch_lines(node_at(c.base, node_children(n)[c.at[c.depth - 1] + 1]), 2 * LEAF_LINES)
             push_down(c, node_at(c.base, node_children(n)[c.at[c.depth - 1]]), False)
             return
@@ -379,7 +379,7 @@ cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high,
 
 
 cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
-    """The node at `link`, made one that may be changed, with room for `more` entries unless it is full."""
+    """Make the node at `link` writable, with room for `more` entries unless it is full."""
     cdef Node* n = node_at(v.base, link[0])
     cdef Node* mine
     cdef int32_t room
@@ -401,7 +401,7 @@ cdef inline int32_t first_key(const Node* n) noexcept nogil:
 
 
 cdef Node* reskip(Versions* v, Node* n, uint32_t skip) noexcept nogil:
-    """A node in the place of `n`, which is retired, with heads behind `skip` bytes that all its keys share."""
+    """Replace and retire `n`. The new node's heads begin after `skip` bytes that all its keys share."""
     cdef Node* m = node_new(v, n.level, n.room, skip, n.shape)
     cdef int32_t i, begin = first_key(n)
     m.count = n.count
@@ -425,7 +425,7 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
-    """When the better half of the heads says nothing, the prefix grows."""
+    """Lengthen the prefix when the first half of every head is the same."""
     cdef int32_t begin = first_key(n)
     cdef uint32_t skip
     if n.count - begin < 2:
@@ -482,14 +482,14 @@ cdef void remove_at(Node* n, int32_t at) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------- changing
 
 cdef void fetch_to_copy(const char* base, const Node* n, int32_t i) noexcept nogil:
-    """All of a child: its parent knows how much there is of a leaf."""
+    """Prefetch a whole child. Its parent knows the size of a leaf."""
     cdef int32_t bytes = 24 + <int32_t>min(node_counts(n)[i], <uint32_t>ENTRIES) * 8 if n.level == 1 else 24 + ENTRIES * 15
     fetch_lines(node_at(base, node_children(n)[i]), (bytes + LINE - 1) // LINE)
 
 
 cdef void split(
         Versions* v, Node* wide, bint at_end, uint32_t* left_place, uint32_t* right_place, uint32_t* separator) noexcept nogil:
-    """Two nodes in the place of one; what comes at the end is likely to be followed by more."""
+    """Split a node in two. An insertion at the end is likely to be followed by more."""
     cdef int32_t all = wide.count, middle = all - 1 if at_end else all // 2
     cdef Node* left = copy_part(v, wide, 0, middle, fitting(middle))
     cdef Node* right = copy_part(v, wide, middle, all, fitting(all - middle + 1))
@@ -620,7 +620,7 @@ cdef void join(Versions* v, Node* parent, int32_t at) noexcept nogil:
 
 
 cdef void drop_child(Versions* v, Node* parent, int32_t at) noexcept nogil:
-    """An empty child goes, with the separator that stood between it and a neighbour."""
+    """Remove an empty child, and the separator between it and a sibling."""
     if parent.count > 1:
         retire_item(v, item_at(v.base, node_items(parent)[at if at else 1]), False)
     remove_at(parent, at)

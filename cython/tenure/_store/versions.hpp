@@ -1,5 +1,5 @@
-// The words by which a store's writer and its readers speak; what they mean is in `versions.pxd`. `Shared` lies in the space and has
-// no pointer, no lock and no process's own number in it; `Gate` is this process's.
+// The atomic words that a store's writer and its readers share; `versions.pxd` explains them. `Shared` is in the space,
+// and has no pointer, lock or process-specific value. `Gate` belongs to this process.
 #pragma once
 #include <sched.h>
 
@@ -15,7 +15,7 @@ constexpr uint64_t NO_VERSION = ~uint64_t{0};
 constexpr uint64_t REVOKED = NO_VERSION - 1;  // in the slot of an attached process: still taken, but it protects nothing
 
 struct alignas(64) ReaderSlot {
-    std::atomic<uint64_t> version{NO_VERSION};  // no state older than this is looked at; NO_VERSION: the slot is free
+    std::atomic<uint64_t> version{NO_VERSION};  // no older state is being read; NO_VERSION: the slot is free
 };
 
 // The pins of one process.
@@ -43,7 +43,8 @@ inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
 struct Gate {
     pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held for a few instructions, to begin or end a long hold
-    std::atomic<uint32_t> changes{0};  // how often a hold began, or ended that the writer knows; counted with the mutex held
+    // Counts holds that began, and ended ones that the writer knows; changed under the mutex.
+    std::atomic<uint32_t> changes{0};
 };
 
 inline Gate* gate_new() noexcept { return new (std::nothrow) Gate(); }
@@ -53,7 +54,7 @@ inline void gate_leave(Gate* gate) noexcept { pthread_mutex_unlock(&gate->mutex)
 // release: seen by a writer that finds the slot free which the reader gives up after this.
 inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::memory_order_release); }
 
-// Where a thread begins to look for a free slot: mostly the one that it had last.
+// Where a thread starts searching for a free slot: usually the one that it had last.
 inline uint32_t reader_hint() noexcept {
     static std::atomic<uint32_t> threads{0};
     // relaxed: any number will do

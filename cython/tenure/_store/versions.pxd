@@ -55,8 +55,8 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
 
 cdef struct Hold:
     Root root                   # the state; its trees may be read by any thread until `hold_end`
-    BlockQueue[uint64_t] kept   # buried since, and still a part of it
-    bint known                  # to the writer, which may have given it something to keep
+    BlockQueue[uint64_t] kept   # blocks that were buried since, and are still a part of this state
+    bint known                  # the writer knows it, and may have given it blocks to keep
     bint over
 
 cdef struct Sealed:

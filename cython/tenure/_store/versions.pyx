@@ -40,9 +40,9 @@ cdef enum Kind:
     TREE = 3
 
 cdef enum:
-    FREED_BESIDES = 64          # by a commit, beyond what it has changed
-    BURIED_PER_STEP = 160       # a changed key buries no more: a way of 24 nodes, each copied, split and joined
-    STEP_BYTES = 1 << 18        # ... and takes no more, but for the item itself
+    FREED_BESIDES = 64          # blocks that a commit frees in addition to as many as it changed
+    BURIED_PER_STEP = 160       # the most that a changed key buries: a path of 24 nodes, each copied, split and joined
+    STEP_BYTES = 1 << 18        # ... and the most that it allocates, besides the item itself
     EMPTIED_AT_ONCE = 2         # slabs that go back to the machine in one step of tidying
 
 
@@ -150,7 +150,7 @@ cdef void do_chore(Versions* v) noexcept nogil:
     cdef Chore chore
     v.chores.size -= 1
     chore = v.chores.data[v.chores.size]
-    if v.chores.size > 4:       # it comes soon: on its way meanwhile
+    if v.chores.size > 4:       # prefetch it: it is needed soon
         fetch_to_write(space_at(v.base, <uint32_t>v.chores.data[v.chores.size - 4].buried))
     dispose(v, chore.buried, chore.gone, chore.spare)
 
@@ -163,7 +163,7 @@ cdef void do_all_above(Versions* v, size_t floor) noexcept nogil:
 # --------------------------------------------------------------------------------------------------- freeing in steps
 
 cdef void note_holds(Versions* v) noexcept nogil:
-    """Brings `seen` up to date. What holds that are over have kept is not touched here: there may be much of it."""
+    """Update `seen`. The blocks that ended holds have kept are not touched here, because there may be many."""
     cdef Hold* hold
     cdef size_t i, left = 0
     # acquire: a hold that began before its reader unpinned is seen, since the slots were read before
@@ -197,7 +197,7 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
 
 
 cdef void scan_readers(Versions* v) noexcept nogil:
-    """What they have let go of can be freed from now on. Slots first: see `note_holds`."""
+    """Find what readers have released, which can be freed from now on. Slots come first: see `note_holds`."""
     v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))      # + 1: without pins, any replaced root may go
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
@@ -210,19 +210,20 @@ cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
 
 
 cdef uint64_t free_buried(Versions* v, uint64_t limit) noexcept nogil:
-    """What was a part of replaced states alone; returns what is left of `limit`, as those below do."""
+    """Free what only replaced states used. Returns what is left of `limit`, as the functions below do."""
     cdef uint64_t buried
     while limit and first_mark_has_passed(v) and not v.failed:
         if v.buried.first == v.marks[v.marks.first].buried_end:
             v.marks.drop_first()
             continue
         if v.buried.first + 12 < v.buried.end:
-            # a reader that lost its core holds much back, which has left the caches by then
+            # a descheduled reader holds back many blocks, which have left the caches by then
             fetch_to_write(space_at(v.base, <uint32_t>v.buried[v.buried.first + 12]))
         buried = v.buried[v.buried.first]
         v.buried.drop_first()
         if buried >> 32 == TREE:
-            chore_add(v, buried, v.marks[v.marks.first].version, 0)     # later: memory that is warm serves again first
+            # Deferred, so that memory that is still cached is reused first.
+            chore_add(v, buried, v.marks[v.marks.first].version, 0)
         else:
             dispose(v, buried, v.marks[v.marks.first].version, 0)
         limit -= 1
@@ -238,7 +239,7 @@ cdef uint64_t free_replaced(Versions* v, uint64_t limit) noexcept nogil:
 
 
 cdef uint64_t free_kept(Versions* v, uint64_t limit) noexcept nogil:
-    """What holds had kept that are over."""
+    """Free the blocks that ended holds had kept."""
     cdef Hold* over
     cdef uint64_t buried
     while limit and v.ended.size and not v.failed:
@@ -325,7 +326,7 @@ cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil:
 
 
 cdef void go_back(Versions* v, const Root* to, uint64_t buried_to) noexcept nogil:
-    """Frees what was born behind `to`, at once: its numbers are used again, and what it refers to may be freed by
+    """Frees what was born after `to`, at once: its numbers are used again, and what it refers to may be freed by
     others later."""
     cdef size_t floor = v.chores.size
     cdef const Database* now
@@ -427,18 +428,18 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
 
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
     cdef uint32_t number = reader_hint(), used, tries = 0
-    cdef uint64_t nobody
+    cdef uint64_t pinned
     while True:
         # relaxed: a guess that the swap verifies
-        nobody = slots.readers[number].version.load(memory_order_relaxed)
-        if nobody == NO_VERSION:
+        pinned = slots.readers[number].version.load(memory_order_relaxed)
+        if pinned == NO_VERSION:
             used = slots.used.load(memory_order_relaxed)       # relaxed: it only grows
             while used <= number and not slots.used.compare_exchange_weak(used, number + 1, memory_order_seq_cst):
                 pass
             # seq_cst: the writer publishes, then reads the slots; a reader takes a slot, then reads the root. One of them
             # sees the other. acquire would do for the version: an older one than the newest only keeps more.
             if slots.readers[number].version.compare_exchange_strong(
-                    nobody, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
+                    pinned, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
                 return <int32_t>number
         number = (number + 1) % READERS
         tries += 1
@@ -452,7 +453,7 @@ cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil:
 
 
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil:
-    # release: what was read was read before
+    # release: the reads happen before the slot is freed
     v.shared.slots.readers[slot].version.store(NO_VERSION, memory_order_release)
 
 
@@ -475,7 +476,7 @@ cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil:
 
 
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil:
-    """One that began and ended between two commits leaves no work for the writer."""
+    """A hold that began and ended between two commits leaves no work for the writer."""
     cdef size_t at
     gate_enter(v.gate)
     hold.over = True
@@ -527,7 +528,7 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     gate_changed(v.gate)
     note_holds(v)
     while v.ended.size:
-        v.failed = False        # what it found no memory for is lost, and nothing else is
+        v.failed = False        # only the blocks that it had no memory for are leaked
         free_kept(v, NO_VERSION)
     while not v.buried.empty():
         dispose(v, v.buried[v.buried.end - 1], NO_VERSION, 0)

@@ -1,4 +1,4 @@
-"""A watcher's way through the journal; see `watching.pyx`. One thread at a time."""
+"""A watcher's position in the journal; see `watching.pyx`. One thread at a time."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -17,7 +17,7 @@ cdef struct KeyChange:
     Key value
 
 cdef struct Watch:
-    # Begins zeroed, but for the fields up to `number`.
+    # Begins zeroed, except for the fields up to `number`.
     const Journal* journal
     uint32_t database
     Key first

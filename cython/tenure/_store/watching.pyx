@@ -112,13 +112,13 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     cdef JournalCode code = JOURNAL_GONE
     cdef uint64_t reached = 0
     w.found.clear()
-    while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's place
+    while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
         if not find_place(w):
             return JOURNAL_GONE
         reached = w.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
         code = journal_read(w.journal, w.at, False, &w.record)
         w.placed = code != JOURNAL_GONE
-    if code == JOURNAL_END and reached > w.version:     # the journal was being restarted when the place was found
+    if code == JOURNAL_END and reached > w.version:     # the journal was being restarted when the position was found
         return JOURNAL_GONE
     if code != JOURNAL_READ:
         return code
@@ -181,7 +181,7 @@ cdef class Watcher:
     def take(self, uint32_t most=1000) -> list:
         """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
 
-        Forgotten: something that may have changed is not known here any more. The watcher is of no more use then.
+        Forgotten: something that may have changed is not known here any more. The watcher cannot be used afterwards.
         """
         cdef JournalCode code
         cdef size_t i

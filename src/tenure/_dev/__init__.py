@@ -1,1 +1,1 @@
-"""Code that only develops tenure: test drivers, fuzz targets and the proof build. A wheel has `proof` alone."""
+"""Code that is only used to develop tenure: test drivers, fuzz targets and the proof build, which alone ships."""

@@ -10,10 +10,10 @@ class HardState(NamedTuple):
 
     term: int = 0
     vote: int = 0
-    commit: int = 0  # how far it knew the log to be committed
+    commit: int = 0  # the highest index that it knew to be committed
     promise_bound_ns: int = 0  # its longest promise
     founders: int = 0  # digest of the list for which it gave its founding vote
-    group_nonce: int = 0  # of the group whose entries it has
+    group_nonce: int = 0  # identifies the group that its entries belong to
     word_term: int = 0  # the last entry that it acknowledged, while its log ends before it
     word_index: int = 0
 
@@ -52,18 +52,18 @@ class Record(NamedTuple):
 
     what: str
     group: int
-    repeated: bool  # of an older segment: read only where that is gone
+    repeated: bool  # copied from an older segment; used only if that segment is gone
     value: HardState | Entry | Snapshot | int
-    size: int  # of an entry's payload, whether it was asked for or not
+    size: int  # payload size of an entry, even if the payload was not read
 
 
 class Batch(NamedTuple):
-    """What was written and synced at once."""
+    """The records that were written and synced together."""
 
     offset: int
     size: int
     number: int
-    synced: int  # what was known to be durable then
+    synced: int  # how much of the log was durable when the batch was written
     closes: bool  # the last one of its segment
     records: list[Record]
 
@@ -76,7 +76,7 @@ class Segment(NamedTuple):
     size: int
     capacity: int
     oldest_needed: int
-    end: int  # of its last sound batch
+    end: int  # the end of its last intact batch
     batches: int
     closed: bool
     torn: bool  # unacknowledged bytes follow `end`

@@ -6,13 +6,13 @@ __all__ = ["split_address"]
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """The host and the port of "host:port"; an IPv6 address stands in brackets.
+    """The host and the port of "host:port"; an IPv6 address is written in brackets.
 
     Raises:
         ValueError: the address is invalid.
     """
     host, colon, port = address.rpartition(":")
-    # An address goes into headers and lines of text: nothing in it may end one.
+    # Addresses go into headers and lines of text, so they must not contain line breaks.
     if not colon or not host or not host.isprintable() or " " in host or not port.isdecimal() or int(port) > 65535:
         raise ValueError(f"{address!r} is not host:port")
     return host.removeprefix("[").removesuffix("]"), int(port)

@@ -49,7 +49,7 @@ class ResponseBody(io.RawIOBase):
 def send_backup(
     handler: BaseHTTPRequestHandler, engine: object, request: Mapping[str, Any], allow: Callable[[float], None]
 ) -> None:
-    """Answer an authorized request. `allow` sets the seconds after which the server hangs up on it."""
+    """Answer an authorized request. `allow` sets the seconds after which the server closes the connection."""
     wire.fields(request, "timeout_s")
     if not isinstance(engine, NativeEngine):
         raise wire.HttpRefusal(f"{type(engine).__name__} cannot make backups", http_code="unsupported")

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["AdminClient", "ask_status", "split_address"]
 
 MAX_BYTES = 1 << 20
-SLACK_S = 2.0  # a member that answers at its deadline is still heard
+SLACK_S = 2.0  # so that an answer sent just at the deadline still arrives
 PAUSE_S = 0.1
 DEFECT = 500
 
@@ -33,9 +33,9 @@ def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None
     """
     status, answer = exchange(address, "GET", "/status", timeout=timeout, tls=tls)
     if status != 200:
-        raise wire.error_from_json(answer) or ProtocolError(f"{address} is no admin endpoint")
+        raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint")
     if "member_id" not in answer:
-        raise ProtocolError(f"{address} is no admin endpoint")
+        raise ProtocolError(f"{address} is not an admin endpoint")
     return answer
 
 
@@ -81,24 +81,26 @@ def exchange(
         answer = json.loads(content)
     except TimeoutError:
         if sent:
-            raise OutcomeUnknown(f"{address} did not answer within {timeout:g} s: ask it for its members") from None
+            raise OutcomeUnknown(
+                f"{address} did not answer within {timeout:g} s: list the members to see the outcome"
+            ) from None
         raise Timeout(f"{address} did not answer within {timeout:g} s") from None
     except OSError as error:
         if sent:
-            raise OutcomeUnknown(f"{address} hung up before it answered: {error}") from None
+            raise OutcomeUnknown(f"{address} closed the connection before it answered: {error}") from None
         raise
     except (http.client.HTTPException, ValueError) as error:
         if sent:
-            raise OutcomeUnknown(f"{address} gave no answer that tells what came of it: {error}") from None
-        raise ProtocolError(f"{address} is no admin endpoint: {error}") from error
+            raise OutcomeUnknown(f"{address} did not report the outcome: {error}") from None
+        raise ProtocolError(f"{address} is not an admin endpoint: {error}") from error
     finally:
         connection.close()
     if not isinstance(answer, dict):
         if sent:
-            raise OutcomeUnknown(f"{address} gave no answer that tells what came of it")
-        raise ProtocolError(f"{address} is no admin endpoint")
+            raise OutcomeUnknown(f"{address} did not report the outcome")
+        raise ProtocolError(f"{address} is not an admin endpoint")
     if sent and response.status == DEFECT and wire.error_code(answer) == "error":
-        raise OutcomeUnknown(f"{address} met a defect of its own: ask it for its members, and see its log")
+        raise OutcomeUnknown(f"{address} had an internal error: list the members to see the outcome, and read its log")
     return response.status, answer
 
 
@@ -111,7 +113,7 @@ class AdminClient:
         """Ask the first of `addresses` ("host:port" of admin endpoints) that can answer; by HTTPS with `tls`.
 
         Raises:
-            ValueError: one of them is no address.
+            ValueError: one of them is not a valid address.
         """
         for address in addresses:
             split_address(address)
@@ -120,7 +122,7 @@ class AdminClient:
         self._tls = tls
 
     def get(self, path: str, *, timeout: float = 5.0) -> dict[str, Any]:
-        """What is known at `path`, by the first member that answers.
+        """GET `path` from the first member that answers.
 
         Raises:
             ConnectionError: none of the addresses can be reached.
@@ -131,7 +133,7 @@ class AdminClient:
     def post(
         self, path: str, request: Mapping[str, Any] | None = None, *, timeout: float = wire.DEFAULT_TIMEOUT_S
     ) -> dict[str, Any]:
-        """Have something done by the leader, or by the member asked where it can do it.
+        """Request an operation. It is passed on to the leader if it needs one.
 
         Temporary refusals and failed connections are retried until `timeout`. A request that may have taken effect is
         never retried.
@@ -152,7 +154,7 @@ class AdminClient:
             time.sleep(PAUSE_S)
 
     def _ask(self, method: str, path: str, request: Mapping[str, Any] | None, timeout: float) -> dict[str, Any]:
-        trouble: Exception = ConnectionError("no address to ask")
+        trouble: Exception = ConnectionError("no admin address was given")
         for address in self.addresses:
             try:
                 status, answer = self._exchange(address, method, path, request, timeout)
@@ -179,7 +181,7 @@ class AdminClient:
 
 
 def judged(address: str, status: int, answer: dict[str, Any]) -> dict[str, Any]:
-    """The answer of a member, or the error that it is."""
+    """Return a member's answer, or raise the error that it contains."""
     if status == 200:
         return answer
-    raise wire.error_from_json(answer) or ProtocolError(f"{address} is no admin endpoint: it answers {status}")
+    raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint: it answers {status}")

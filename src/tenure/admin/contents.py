@@ -1,7 +1,8 @@
 """Keys, flags and locks as the admin page shows them.
 
-Listings come from this member's own memory without asking a quorum: they must work during an outage, and looking must
-not change the latencies that the page reports. Each answer has a bounded size, however large the keys and values are.
+Listings come from this member's own memory without asking a quorum: they must work during an outage, and viewing them
+must not change the latencies that the page reports. Each answer has a bounded size, however large the keys and values
+are.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ def readable(data: bytes) -> str:
 
 
 def flag_json(key: bytes, value: bytes) -> dict[str, Any]:
-    """What the page needs to draw a switch and to ask for its change."""
+    """The data that the page needs to show a flag and to switch it."""
     return {"key": key.hex(), "value": value.decode(), "on": FLAGS[value.strip(JSON_SPACE)]}
 
 

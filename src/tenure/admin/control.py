@@ -1,7 +1,7 @@
-"""`MemberControl`: what may be asked of a running member from outside, one method for each request.
+"""`MemberControl`: the operations that a running member offers to operators, one method for each.
 
-It turns a checked request into a call of the engine and its result into what goes back as JSON; errors pass through.
-Any thread; a bounded number of operations at a time, so that status and metrics are never kept waiting by them. It
+It turns a checked request into a call of the engine and its result into JSON; errors pass through.
+Any thread may call it. Only a few operations run at a time, so that they never delay status and metrics. It
 knows admin addresses, which the group itself does not: from the settings, and from members that were added through it.
 """
 
@@ -44,8 +44,8 @@ class MemberControl:
         Args:
             engine: the member. Unless it is a `Members`, its membership is read-only.
             admins: admin addresses of members, by id, as far as the settings know them.
-            places: the same by the address that other members dial: there a member that lost its disk comes back, by
-                another id.
+            places: admin addresses by peer address, since a member that lost its disk returns at the same address under
+                a new id.
             cluster: what a host that joins must know: see `tenure.cli.join`.
         """
         self._engine = engine
@@ -70,43 +70,43 @@ class MemberControl:
         """Return the invitation for a joining host, with the membership."""
         return {**self._cluster(), "membership": self.members()}
 
-    def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
+    def change_members(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Add, promote, demote or remove; returns the membership that the change made."""
         changes, admins = wire.changes_of(request)
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
             logger.info(
                 "%s asks for: %s",
-                who,
+                client,
                 ", ".join(f"{one.change} {one.id}" for one in changes),
-                extra={"event": "change_asked", "member": self._engine.member_id, "who": who},
+                extra={"event": "change_asked", "member": self._engine.member_id, "who": client},
             )
             made = change(engine, changes, timeout)
         with self._lock:
             self._admins |= admins
         return wire.membership_json(made, self.admins)
 
-    def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
+    def transfer_leader(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Transfer leadership, and report the new leader."""
         wire.fields(request, "target", "timeout_s")
         target, timeout = wire.target_of(request), wire.timeout_of(request)
         if target is not None and target == self._engine.member_id == self._engine.leader:
-            return {"leader": target}  # as it is to be
+            return {"leader": target}  # the target already leads
         with self._slot():
             logger.info(
-                "%s asks for a leader other than this one: %s",
-                who,
+                "%s asks to transfer leadership to: %s",
+                client,
                 target or "any",
-                extra={"event": "transfer_asked", "member": self._engine.member_id, "who": who},
+                extra={"event": "transfer_asked", "member": self._engine.member_id, "who": client},
             )
             return {"leader": self._engine.transfer_leadership(target, timeout=timeout)}
 
-    def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
+    def take_snapshot(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Take a snapshot of this member's state; returns the index that it covers."""
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
-            logger.info("%s asks for a snapshot", who, extra={"event": "snapshot_asked", "who": who})
+            logger.info("%s asks for a snapshot", client, extra={"event": "snapshot_asked", "who": client})
             return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
 
     @property
@@ -114,7 +114,7 @@ class MemberControl:
         """The admin addresses that are known, by member."""
         with self._lock:
             known = dict(self._admins)
-        with contextlib.suppress(TenureError):  # it was closed while it was asked
+        with contextlib.suppress(TenureError):  # the engine was closed during the request
             for one in self._engine.configuration().members if self._places else ():
                 if one.id not in known and one.address in self._places:
                     known[one.id] = self._places[one.address]
@@ -130,7 +130,7 @@ class MemberControl:
     @contextlib.contextmanager
     def _slot(self) -> Iterator[None]:
         if not self._slots.acquire(blocking=False):
-            raise Overloaded("too many operations are under way", limit="admin_operations")
+            raise Overloaded("too many operations are in progress", limit="admin_operations")
         try:
             yield
         finally:
@@ -138,7 +138,7 @@ class MemberControl:
 
     @contextlib.contextmanager
     def operation(self) -> Iterator[Members]:
-        """The engine, for one of the few operations that may run at a time."""
+        """Provide the engine for one operation, within the limit on concurrent operations."""
         engine = self._engine
         if not isinstance(engine, Members):
             raise wire.HttpRefusal(f"{type(engine).__name__} cannot do that", http_code="unsupported")
@@ -147,7 +147,7 @@ class MemberControl:
 
 
 def change(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:
-    """One change by the call that is made for it, several as one."""
+    """Apply one change by its own engine call, or several as one joint change."""
     if len(changes) > 1:
         return engine.change_members(changes, timeout=timeout)
     one = changes[0]

@@ -1,4 +1,4 @@
-"""How much room a member's files take, and how much is left on their file system."""
+"""How much space a member's files take, and how much is left on their file system."""
 
 from __future__ import annotations
 

@@ -26,15 +26,15 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
 
     Args:
         cluster: the cluster's name, or its UUID.
-        directory: the member's: it says what the cluster began with.
-        config: the member's settings, of which the newcomer takes over what all members share.
+        directory: the member's: it records the cluster's initial configuration.
+        config: the member's settings, from which the new host copies the shared ones.
 
     Raises:
-        Refused: the directory does not say what the cluster began with.
+        Refused: the directory does not record the initial configuration.
     """
     roster = rosters.read(directory)
     if roster is None:
-        raise Refused("this member does not know what its cluster began with")
+        raise Refused("this member does not know its cluster's initial configuration")
     return {
         "cluster": cluster,
         "roster": rosters.roster_json(roster),

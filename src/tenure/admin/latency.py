@@ -1,7 +1,7 @@
-"""`Latencies`: the last few thousand durations of each kind of call, for percentiles that show what happens now.
+"""`Latencies`: the last few thousand durations of each kind of call, for current percentiles.
 
-One thread records a kind; any thread asks. Recording stores one number into a ring and takes no lock; a picture taken
-meanwhile may hold one sample more or less.
+One thread records each kind, and any thread may read. Recording stores one number into a ring and takes no lock; a
+summary made meanwhile may hold one sample more or less.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Ring:
         self.count += 1
 
     def summary(self) -> dict[str, int]:
-        """How many there were, and the median and the 99th percentile of the last ones; without any, only the count."""
+        """Return the count, and the median and 99th percentile of the recent durations if there are any."""
         count = self.count
         ordered = sorted(self._samples[: min(count, self._kept)])
         if not ordered:
@@ -89,7 +89,7 @@ class LeaseReadProbe:
 
 
 def timer_cost_ns(rounds: int = 2001) -> int:
-    """What two readings of the timer around nothing show, which is no part of what stands between them."""
+    """The timer's own overhead, which is subtracted from each measurement."""
     read = time.perf_counter_ns
     costs = []
     for _ in range(rounds):

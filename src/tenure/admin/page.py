@@ -1,4 +1,4 @@
-"""`Page`: the files of the admin page, the requests that it makes, and who may see stored data through them.
+"""`Page`: the files of the admin page, the requests that it makes, and the access rules for stored data.
 
 The state of the group is as public as /status. Keys and locks need the admin token. Without a token they are shown only
 to this machine, and never to a web site that is open in its browser; see docs/design/0015-admin-page.md.
@@ -86,9 +86,9 @@ class Page:
 
 
 def is_local_request(headers: Message) -> bool:
-    """Whether the request was addressed to loopback itself, by our own page or by a program that is no browser.
+    """Whether the request was addressed to loopback itself, by our own page or by a program that is not a browser.
 
-    Any name but localhost may belong to a stranger who has pointed it at 127.0.0.1 (DNS rebinding).
+    Any name but localhost may belong to an attacker that has pointed it at 127.0.0.1 (DNS rebinding).
     """
     host = headers.get("Host", "")
     try:
@@ -100,7 +100,7 @@ def is_local_request(headers: Message) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether `host` means this machine whatever name servers say."""
+    """Whether `host` means this machine without any DNS lookup."""
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -75,7 +75,7 @@ REDIS = {
     "lease_misses": "Redis reads for which no lease was valid",
     "read_index_reads": "Redis reads answered after a quorum confirmed them",
     "ended_keys": "Redis reads that found an expired key and had it removed",
-    "marks": "the same as ended_keys, whose first name it was",
+    "marks": "an older name for tenure_redis_ended_keys_total",
     "keys_found": "keys that Redis reads found",
     "keys_absent": "keys that Redis reads did not find",
     "expired_keys": "expired keys that this member removed as the leader",
@@ -84,7 +84,7 @@ REDIS = {
     "output_bytes": "bytes sent to Redis clients",
     "unknown_outcomes": "Redis writes with an unknown outcome",
     "protocol_errors": "Redis clients closed because of a protocol error",
-    "overfull": "Redis clients closed because they did not take their replies",
+    "overfull": "Redis clients closed because they did not read their replies",
 }
 
 
@@ -102,8 +102,8 @@ class MemberReport:
 
         Args:
             coordinator: the member.
-            facts: what never changes (addresses, directory), merged into every report.
-            extras: what does change and the engine does not know, merged as well.
+            facts: constant fields (addresses, directory), merged into every report.
+            extras: changing fields that the engine does not know, merged as well.
         """
         self.coordinator = coordinator
         self._facts = dict(facts)
@@ -113,7 +113,7 @@ class MemberReport:
         self._probe = LeaseReadProbe(coordinator.try_lease_read)
 
     def status(self) -> dict[str, Any]:
-        """The whole report; of a member that is closed, what can still be said."""
+        """Return the full report, or what is still available if the member is closed."""
         engine = self.coordinator.engine
         report: dict[str, Any] = {
             "version": __version__,
@@ -147,7 +147,7 @@ class MemberReport:
             "counters": dict(status.counters),
             "memory": {"resident_bytes": resident_bytes(), "limit_bytes": limit_bytes()},
         }
-        with contextlib.suppress(TenureError):  # it was closed while it was asked
+        with contextlib.suppress(TenureError):  # the member was closed during the request
             report["peers"] = self.peers()
         if isinstance(engine, NativeEngine):
             report |= self._measurements(engine)
@@ -190,7 +190,7 @@ class MemberReport:
 
 
 def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:
-    """Notices as they stand in reports."""
+    """Format notices for reports."""
     return [{"code": one.code, "members": list(one.members), "message": one.message} for one in notices]
 
 
@@ -208,7 +208,7 @@ def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
 
 
 def metrics_text(report: Mapping[str, Any]) -> str:
-    """A report as metrics, one member to a page, in Prometheus' text format."""
+    """Format one member's report in Prometheus' text format."""
     lines: list[str] = []
 
     def add(name: str, kind: str, meaning: str, *samples: tuple[str, float]) -> None:
@@ -221,11 +221,11 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     add(
         "state",
         "gauge",
-        "1 for the present state of the member, 0 for the others",
+        "1 for the current state of the member, 0 for the others",
         *((f'{{state="{s}"}}', float(s == state)) for s in State),
     )
     for name, meaning in (
-        ("term", "the present term"),
+        ("term", "the current term"),
         ("commit_index", "the last log index that is known to be committed"),
         ("applied_index", "the last log index applied to the state machine"),
         ("last_index", "the last index of the log"),
@@ -254,7 +254,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
         add(
             "lease_remaining_seconds",
             "gauge",
-            "for how long the lease is still valid; 0 without a lease",
+            "how long the lease remains valid; 0 without a lease",
             ("", remaining),
         )
     peers = [(f'peer="{one["id"]}",address="{one["address"]}"', one) for one in report.get("peers", ())]
@@ -262,7 +262,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
         reached = ((f"{{{label}}}", float(one["connected"])) for label, one in peers)
         add("peer_connected", "gauge", "1 while this member is connected to the peer", *reached)
         since = ((f"{{{label}}}", one["for_s"]) for label, one in peers)
-        add("peer_state_seconds", "gauge", "for how long the peer has been connected, or disconnected", *since)
+        add("peer_state_seconds", "gauge", "how long the peer has been connected or disconnected", *since)
         troubles = [(f'{{{label},trouble="{one["trouble"]}"}}', 1.0) for label, one in peers if one["trouble"]]
         add("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", *troubles)
     lapses = {name.removeprefix("lapses_"): n for name, n in report.get("counters", {}).items() if is_lapse(name)}
@@ -278,7 +278,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
         if name in COUNTERS:
             add(f"{name}_total", "counter", COUNTERS[name], ("", value))
     for name, value in sorted(report.get("fences", {}).items()):
-        add(f"fence_{name}_total", "counter", f"of the load by --exercise: {FENCES.get(name, name)}", ("", value))
+        add(f"fence_{name}_total", "counter", f"test load of --exercise: {FENCES.get(name, name)}", ("", value))
     for name, value in sorted(report.get("redis", {}).items()):
         if name == "clients":
             add("redis_clients", "gauge", "Redis clients connected now", ("", value))
@@ -302,7 +302,7 @@ def metrics_text(report: Mapping[str, Any]) -> str:
         if field in found
     ]
     if quantiles:
-        add("latency_seconds", "gauge", "latency of the last calls of the load by --exercise", *quantiles)
+        add("latency_seconds", "gauge", "latency of the most recent calls of the test load of --exercise", *quantiles)
     return "\n".join(lines) + "\n"
 
 

@@ -18,7 +18,7 @@ TROUBLES = {
     "turned_away": "the handshake was refused",
     "broken": "the connection broke",
 }
-# By the causes of _host/history.pyx.
+# By the causes of _host/timings.pyx.
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
     "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",

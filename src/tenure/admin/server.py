@@ -1,14 +1,14 @@
-"""`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, what may be asked of a member.
+"""`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, the operations on a member.
 
 It runs in Python threads of the member's process and touches nothing but a `MemberReport` and a `MemberControl`, so it
 can be slow without affecting the group. A bounded number of requests is served at a time, each within a bounded time;
 others wait in the listen queue. A connection that has not sent a request yet gives way to later ones, so idle
 connections delay no request.
 
-What changes something must not be driven by a web page that the operator happens to look at. Whatever a browser sends
-for a page carries an Origin, or says by Sec-Fetch-Site that it does: requests to /v1/ with either are refused, and so
-are those whose body is not declared as JSON, which a page cannot do without asking first. With a token, /v1/ wants it
-in every request. The admin page, at /, has routes and rules of its own: see `page.py`.
+A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
+or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
+page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. The admin page,
+at /, has routes and rules of its own: see `page.py`.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ __all__ = ["AdminServer", "check_token"]
 logger = logging.getLogger("tenure.admin")
 
 AT_A_TIME = 8
-REQUEST_S = 5.0  # to send a request, and to take an answer
+REQUEST_S = 5.0  # to send a request, and to read the response
 POLL_S = 0.2
 MIN_TOKEN_CHARACTERS = 16
 LOCALHOST = "127.0.0.1"
@@ -67,14 +67,14 @@ if hasattr(os, "register_at_fork"):
 
 
 def check_token(token: str) -> str:
-    """A token that may guard an endpoint.
+    """Validate an admin token and return it.
 
     Raises:
-        InvalidArgument: it is too short to guard anything, or cannot stand in a header.
+        InvalidArgument: it is too short, or not valid in an HTTP header.
     """
     if len(token) < MIN_TOKEN_CHARACTERS or not token.isascii() or not token.isprintable() or " " in token:
         raise InvalidArgument(
-            f"admin_token: wants at least {MIN_TOKEN_CHARACTERS} printable characters without blanks",
+            f"admin_token: needs at least {MIN_TOKEN_CHARACTERS} printable characters without spaces",
             field="admin_token",
         )
     return token
@@ -102,12 +102,12 @@ class AdminServer:
             port: the port to listen on.
             control: what /v1/ carries out; without it there is no /v1/.
             token: the bearer token for /v1/, and for keys and locks on the page; None: there is none.
-            certificate: what clients know this member by; with it they speak HTTPS, without it HTTP.
+            certificate: the server's certificate; with it the endpoint uses HTTPS, without it HTTP.
             insecure: listen on an address other than loopback although certificate or token are missing.
 
         Raises:
-            InvalidArgument: the address is not loopback, certificate or token are missing, and `insecure` is not said;
-                or the token guards nothing.
+            InvalidArgument: the address is not loopback, certificate or token are missing, and `insecure` is not set;
+                or the token is too short.
             AddressUnavailable: the address cannot be listened on.
         """
         host = LOCALHOST if host == "localhost" else host
@@ -133,7 +133,7 @@ class AdminServer:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop listening. Requests under way end by themselves, within their time limit."""
+        """Stop listening. Requests in progress finish within their time limit."""
         if os.getpid() != self._pid:
             return
         self._server.closing = True
@@ -179,7 +179,7 @@ class BoundedServer(ThreadingHTTPServer):
         super().__init__((host, port), AdminHandler)
 
     def server_bind(self) -> None:
-        """As the parent's, without asking the resolver for this machine's name."""
+        """Like the base method, but without a DNS lookup of this machine's name."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.socket.bind(self.server_address)
         self.server_address = self.socket.getsockname()
@@ -204,7 +204,7 @@ class BoundedServer(ThreadingHTTPServer):
             raise
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
-        """As the parent's, and gives the slot back. Without a thread that watches it, a request is not served."""
+        """Like the base method, and frees the slot. A request is not served without a watchdog thread."""
         try:
             if self.certificate is not None:
                 request = self.certificate.context().wrap_socket(
@@ -216,7 +216,7 @@ class BoundedServer(ThreadingHTTPServer):
                 self.shutdown_request(request)
                 return
             super().process_request_thread(request, client_address)
-        except OSError:  # it went away before anything was known of it
+        except OSError:  # the client disconnected immediately
             self.shutdown_request(request)
         except RuntimeError:
             logger.warning("no thread for a request")
@@ -229,18 +229,18 @@ class BoundedServer(ThreadingHTTPServer):
             self._slots.release()
 
     def heard(self, request: Any) -> None:
-        """A whole request has come, or nothing will. The thread that serves it."""
+        """Note that the request is complete or has failed. Called by the thread that serves it."""
         self._silent.pop(request, None)
 
     def make_room(self) -> None:
-        """Hang up on the one that has been silent for longest; its slot is free in a moment."""
+        """Close the connection that has been silent longest, to free its slot."""
         oldest = next(iter(self._silent.copy()), None)
         if oldest is not None:
             self.heard(oldest)
             hang_up(oldest)
 
     def allow(self, request: Any, seconds: float) -> None:
-        """Hang up on this request once `seconds` are over. The thread that serves it."""
+        """Close this request's connection after `seconds`. Called by the thread that serves it."""
         old = self._watchdogs.get(request)
         watchdog = threading.Timer(seconds, hang_up, (request,))
         watchdog.daemon = True
@@ -250,14 +250,14 @@ class BoundedServer(ThreadingHTTPServer):
             old.cancel()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that went away is no news."""
+        """Ignore clients that have disconnected."""
         logger.debug("a request from %s failed", client_address)
 
 
 def hang_up(request: socket.socket) -> None:
     """End a connection that takes too long."""
     with contextlib.suppress(OSError):
-        # not that of a TLS socket, which would go on in the clear
+        # not the TLS socket's own method, which would continue unencrypted
         socket.socket.shutdown(request, socket.SHUT_RDWR)
 
 
@@ -270,9 +270,9 @@ def speaks_tls(request: ssl.SSLSocket) -> bool:
             request.settimeout(REQUEST_S)
             request.do_handshake()
             return True
-        refusal = wire.HttpRefusal("this member wants https: say --ca AUTHORITY", http_code="https_needed")
+        refusal = wire.HttpRefusal("this member requires https: pass --ca AUTHORITY", http_code="https_needed")
         body = json.dumps(wire.error_json(refusal)).encode() + b"\n"
-        plain.recv(wire.MAX_BODY_BYTES)  # a socket that is closed with unread bytes takes the answer back
+        plain.recv(wire.MAX_BODY_BYTES)  # closing a socket with unread input would discard the response
         plain.sendall(PLAIN_ANSWER % len(body) + body)
     return False
 
@@ -317,7 +317,7 @@ class AdminHandler(BaseHTTPRequestHandler):
                 self._answer(404, "text/plain; charset=utf-8", "try /, /status, /metrics, /health or /v1/members\n")
 
     def do_HEAD(self) -> None:
-        """What GET would answer, without its body: many probes ask so."""
+        """Answer like GET but without a body. Many health probes use HEAD."""
         self.do_GET()
 
     def do_POST(self) -> None:
@@ -345,10 +345,10 @@ class AdminHandler(BaseHTTPRequestHandler):
     def _operation(self, method: str, path: str, body: bytes) -> Mapping[str, Any] | None:
         """The answer to send; None if the operation has sent its own."""
         if path in ("/status", "/metrics", "/health"):
-            raise wire.HttpRefusal(f"{method} is not for {path}", http_code="method_not_allowed")
+            raise wire.HttpRefusal(f"{method} is not allowed for {path}", http_code="method_not_allowed")
         control = self.server.control
         if control is None:
-            raise wire.HttpRefusal("this endpoint only tells", http_code="not_found")
+            raise wire.HttpRefusal("this endpoint is read-only", http_code="not_found")
         asked: dict[str, Callable[[], Mapping[str, Any]]] = {
             "/v1/members": control.members,
             "/v1/cluster": control.cluster,
@@ -368,7 +368,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             return ordered[path](request, self.client_address[0])
         known = path in asked or path in ordered
         raise wire.HttpRefusal(
-            f"{method} is not for {path}" if known else f"there is no {path}",
+            f"{method} is not allowed for {path}" if known else f"there is no {path}",
             http_code="method_not_allowed" if known else "not_found",
         )
 
@@ -389,7 +389,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
-        """The body, which is read before anything is refused: a client that still sends would miss the answer."""
+        """Read the body before refusing anything: a client that is still sending would miss the response."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
             raise wire.HttpRefusal("Content-Length is needed", http_code="length_required")
@@ -397,13 +397,13 @@ class AdminHandler(BaseHTTPRequestHandler):
             raise TooLarge("the body is too large", size_bytes=int(length[:12]), limit_bytes=wire.MAX_BODY_BYTES)
         body = self.rfile.read(int(length))
         if len(body) < int(length):
-            raise InvalidArgument("the body is shorter than it says", field="body")
+            raise InvalidArgument("the body is shorter than its Content-Length", field="body")
         return body
 
     def _check_origin(self) -> None:
         site = self.headers.get("Sec-Fetch-Site", "none")
         if self.headers.get("Origin") is not None or site != "none":
-            raise wire.HttpRefusal("web pages have no business here", http_code="forbidden")
+            raise wire.HttpRefusal("requests from web pages are not accepted", http_code="forbidden")
 
     def _check_media_type(self) -> None:
         if self.headers.get_content_type() != "application/json" or "Content-Type" not in self.headers:

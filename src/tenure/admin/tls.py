@@ -28,13 +28,13 @@ class ServerCertificate:
         """
         self._files = (certificate, key)
         self._lock = threading.Lock()
-        self._stamps = self._look()
+        self._stamps = self._file_stamps()
         self._context = self._read()
 
-    def _look(self) -> list[tuple[int, int]]:
+    def _file_stamps(self) -> list[tuple[int, int]]:
         try:
             return [(found.st_mtime_ns, found.st_ino) for found in map(os.stat, self._files)]
-        except OSError:  # one of them is being exchanged
+        except OSError:  # one of the files is being replaced
             return []
 
     def _read(self) -> ssl.SSLContext:
@@ -44,19 +44,19 @@ class ServerCertificate:
         return context
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection. What cannot be used does not take the place of what could."""
+        """Return the context for the next connection. Unusable new files do not replace working ones."""
         with self._lock:
-            stamps = self._look()
+            stamps = self._file_stamps()
             if stamps != self._stamps:
                 try:
                     self._context = self._read()
                     self._stamps = stamps
-                except CredentialsError:  # the engine, which has the same files, says so in the log
+                except CredentialsError:  # the engine reads the same files and logs the error
                     pass
             return self._context
 
     def lasting_context(self) -> ssl.SSLContext:
-        """For a server that asks once: each of its connections gets what `context` gives then."""
+        """For a server that takes its context only once: each new connection switches to the current `context`."""
 
         def renew(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self.context()
@@ -74,7 +74,7 @@ def certificate_of(config: Config) -> ServerCertificate | None:
 
 
 def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:
-    """For a client that trusts this authority alone.
+    """Create a client context that trusts only this authority.
 
     Raises:
         CredentialsError: the file cannot be used.
@@ -85,7 +85,7 @@ def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:
 
 
 def load(path: str, read: Callable[[], None]) -> None:
-    """Run `read`; what it raises names the file."""
+    """Run `read`, and name the file in any error."""
     try:
         read()
     except ssl.SSLError as error:

@@ -46,7 +46,7 @@ MAX_CHANGES = 32
 DEFAULT_TIMEOUT_S = 10.0
 MAX_TIMEOUT_S = 60.0
 
-# Status codes by error code; what is not named is a refusal of this member's own doing, 503.
+# HTTP status by error code. Any other code is a temporary refusal by this member: 503.
 STATUSES = {
     "invalid_argument": 400,
     "unauthorized": 401,
@@ -74,7 +74,7 @@ ERRORS = {kind.code: kind for kind in vars(errors).values() if inspect.isclass(k
 
 
 class HttpRefusal(Refused):
-    """A request that no member would understand; `http_code` says why, in a word."""
+    """An invalid HTTP request. `http_code` names the reason."""
 
     def __init__(self, message: str = "", /, *, http_code: str) -> None:
         super().__init__(message, http_code=http_code)
@@ -82,7 +82,7 @@ class HttpRefusal(Refused):
 
 
 def code_of(error: TenureError) -> str:
-    """The code that stands in the answer."""
+    """Return the error code for the response."""
     return error.http_code if isinstance(error, HttpRefusal) else error.code
 
 
@@ -106,7 +106,7 @@ def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
 
 
 def is_plain(value: object) -> bool:
-    """Whether JSON has it."""
+    """Whether the value can be encoded as JSON."""
     return isinstance(value, str | int | float | bool)
 
 
@@ -134,7 +134,7 @@ def error_from_json(body: Any) -> TenureError | None:
     taken = {name: known[name] for name in wanted if name in known}
     try:
         error = kind(message, **taken)
-    except TypeError:  # a detail is missing that its class insists on
+    except TypeError:  # a detail that the class requires is missing
         return Refused(message, code=code)
     error.details |= known
     return error
@@ -169,7 +169,7 @@ def timeout_of(request: Mapping[str, Any]) -> float:
     if isinstance(found, bool) or not isinstance(found, int | float):
         raise InvalidArgument(f"timeout_s: {found!r} is not a number of seconds", field="timeout_s")
     if not 0 < found <= MAX_TIMEOUT_S:
-        raise InvalidArgument(f"timeout_s: from above 0 to {MAX_TIMEOUT_S:g} seconds", field="timeout_s")
+        raise InvalidArgument(f"timeout_s: must be above 0 and at most {MAX_TIMEOUT_S:g} seconds", field="timeout_s")
     return float(found)
 
 
@@ -205,10 +205,10 @@ def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int
         fields(request, "changes", "timeout_s")
         listed = request["changes"]
     if not isinstance(listed, list) or not 0 < len(listed) <= MAX_CHANGES or not all(is_object(one) for one in listed):
-        raise InvalidArgument(f"changes: wants a list of 1 to {MAX_CHANGES} objects", field="changes")
+        raise InvalidArgument(f"changes: expected a list of 1 to {MAX_CHANGES} objects", field="changes")
     changes = [change_of(one) for one in listed]
     if len({one.id for one in changes}) != len(changes):
-        raise InvalidArgument("changes: one change for each member", field="changes")
+        raise InvalidArgument("changes: give at most one change for each member", field="changes")
     return changes, {one["id"]: address_of(one, "admin") for one in listed if one.get("admin") is not None}
 
 
@@ -224,12 +224,12 @@ def change_of(request: Mapping[str, Any]) -> MemberChange:
         change = Change(str(request.get("change")))
     except ValueError:
         known = ", ".join(Change)
-        raise InvalidArgument(f"change: {request.get('change')!r} is none of {known}", field="change") from None
+        raise InvalidArgument(f"change: {request.get('change')!r} is not one of {known}", field="change") from None
     id = id_of(request, "id")
     if change in (Change.ADD_LEARNER, Change.ADD_VOTER):
         return MemberChange(change, id, address_of(request, "address"))
     if request.get("address") is not None:
-        raise InvalidArgument(f"address: is for members that are added, not for {change}", field="address")
+        raise InvalidArgument(f"address: is only allowed when a member is added, not for {change}", field="address")
     return MemberChange(change, id)
 
 

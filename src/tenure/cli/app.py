@@ -14,7 +14,7 @@ from tenure import __version__
 
 __all__ = ["app"]
 
-# Name of the subcommand, the module and the command in it, and what `tenure --help` says of it.
+# Each subcommand's name, module, function and summary for `tenure --help`.
 COMMANDS = {
     "demo": ("tenure.cli.demo:demo", "Run a cluster of three members here and watch it work."),
     "serve": ("tenure.cli.serve:serve", "Run one member of a cluster."),
@@ -30,7 +30,7 @@ COMMANDS = {
     "upgrade": ("tenure.cli.upgrade:upgrade", "Convert the directories of members of the first version."),
     "recover": ("tenure.cli.recover:recover", "Found a new cluster from the directory of one member."),
     "backup": ("tenure.cli.backup:backup", "Save the data of a running cluster to a file."),
-    "restore": ("tenure.cli.backup:restore", "Make the directory of a new cluster's member from a backup."),
+    "restore": ("tenure.cli.backup:restore", "Create the directory of a new cluster's member from a backup."),
     "import": ("tenure.cli.migration:import_", "Copy data from Redis, Valkey, a dump file or DynamoDB."),
     "export": ("tenure.cli.migration:export", "Copy data to Redis, Valkey, a dump file or DynamoDB."),
     "secret": ("tenure.cli.secret:secret", "Create or replace the secret that members share."),

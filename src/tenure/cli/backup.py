@@ -67,7 +67,7 @@ def backup(
 def restore(
     file: Path, directory: Path, *, cluster: str | None, member_id: int | None, members: str | None, as_json: bool
 ) -> None:
-    """Make the DIRECTORY of a member of a new cluster from the backup in FILE."""
+    """Create the DIRECTORY of a member of a new cluster from the backup in FILE."""
     from tenure.migration import backup as backups
 
     # Three directories that were restored with --id alone would be three clusters, each accepting writes.

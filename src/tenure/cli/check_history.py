@@ -80,7 +80,7 @@ def summary(report: Report) -> str:
         return f"{first}\n{report.violation.render()}"
     if report.undecided_keys:
         names = ", ".join(ascii(key)[:40] for key in report.undecided_keys[:10])
-        return f"{first}\na bound was hit on {len(report.undecided_keys)} keys: {names}"
+        return f"{first}\nthe search reached its limit for {len(report.undecided_keys)} keys: {names}"
     return first
 
 

@@ -1,7 +1,7 @@
 """`tenure serve --check`: finds mistakes in settings without opening a directory or a port.
 
-It may run beside the member, or on another machine. So it looks up no names, and assumes that other machines can reach
-every name except "localhost".
+It may run while the member is running, or on another machine. So it looks up no names, and assumes that other machines
+can reach every name except "localhost".
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """`tenure demo`: runs a cluster of three members on this machine and shows it at work.
 
-Three processes of `tenure serve`, each with its own directory and log, agree by Raft; the leader makes a small mixed
-load on itself, so that latencies are measured where a server would meet them. With `--fail-leader` the leader is
-stopped in the middle, and the demo shows its lease running out before a successor takes over.
+Three processes of `tenure serve`, each with its own directory and log, agree by Raft; the leader generates a small
+mixed load in its own process, so that the latencies are those that a server would see. With `--fail-leader` the leader
+is stopped in the middle, and the demo shows its lease running out before a successor takes over.
 
 Exit codes: 0 everything worked; 1 something did not, and the last lines say what; 130 interrupted.
 """
@@ -59,13 +59,13 @@ How = Literal["pause", "kill"]
     help="Keep the members' data in this directory.",
 )
 @click.option("--rate", type=click.FloatRange(16, 100_000), default=400.0, show_default=True, help="Calls per second.")
-@click.option("--plain", is_flag=True, help="Print lines instead of drawing. Always so without a terminal.")
+@click.option("--plain", is_flag=True, help="Print plain lines instead of a live view, as without a terminal.")
 def demo(seconds: float | None, fail_leader: bool, how: How, directory: Path | None, rate: float, plain: bool) -> None:
     """Run a cluster of three members on this machine and show it at work."""
     from tenure.cli.demo_cluster import DemoCluster, DemoFailure
 
-    plain = plain or not sys.stdout.isatty()  # a picture is for eyes
-    for number in (signal.SIGTERM, signal.SIGHUP):  # what was made goes with it, too
+    plain = plain or not sys.stdout.isatty()  # a live view needs a terminal
+    for number in (signal.SIGTERM, signal.SIGHUP):  # these signals clean up, too
         signal.signal(number, signal.default_int_handler)
     if fail_leader and seconds is not None and seconds < SHORTEST_WITH_FAILURE_S:
         raise click.BadParameter(f"a fail-over needs {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
@@ -105,7 +105,7 @@ class Demo:
     # --------------------------------------------------------------------------------------------------- the course
 
     def run(self) -> int:
-        """Start, show, judge, stop; returns the exit code."""
+        """Start the members, show them, check the result and stop them. Returns the exit code."""
         from tenure.cli.demo_cluster import Watch
 
         self._say("starting three members")
@@ -139,7 +139,7 @@ class Demo:
 
         ended = self.cluster.unexpected_end()
         if ended is not None and not (self.failover and self.failover.how == "kill" and self.failover.old == ended.id):
-            raise DemoFailure(f"member {ended.id} ended by itself:\n{self.cluster.last_words(ended)}")
+            raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self.cluster.last_words(ended)}")
         leader = self._leader()
         if leader is not None and self._clients is None:
             from tenure.cli.demo_redis import RedisClients
@@ -153,7 +153,7 @@ class Demo:
         return max(leading, key=lambda member: member.report.get("term", 0), default=None)
 
     def _act(self) -> None:
-        """Let the fail-over take its course, step by step."""
+        """Advance the failover by one step."""
         if self.how is None:
             return
         if self.failover is None:
@@ -171,7 +171,7 @@ class Demo:
         from tenure.cli.demo_cluster import ask
         from tenure.cli.demo_view import Failover
 
-        ask(leader)  # how long its lease holds is best known just before
+        ask(leader)  # the remaining lease time is most accurate just before the stop
         left_ns = leader.lease_left_ns
         stopped_ns = self.cluster.pause(leader) if how == "pause" else self.cluster.kill(leader)
         return Failover(
@@ -228,7 +228,7 @@ class Demo:
                 self.cluster.resume(member)
 
     def _settle(self, draw: Callable[[Scene], None]) -> bool:
-        """Without load, wait until all members have applied the same and hold the same; whether they do."""
+        """Wait without load until all members have the same applied index and state. Returns whether they do."""
         deadline = time.monotonic() + SETTLE_S
         while time.monotonic() < deadline:
             time.sleep(2 * FRAME_S)
@@ -242,7 +242,7 @@ class Demo:
     # --------------------------------------------------------------------------------------------------- the picture
 
     def scene(self) -> Scene:
-        """What there is to show now."""
+        """Return the current scene."""
         from tenure.cli.demo_view import Scene, totals
 
         members = list(self.cluster.members.values())
@@ -301,7 +301,7 @@ class Demo:
         with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
             yield lambda scene: live.update(render(scene, console.width), refresh=True)
         if not console.is_terminal:
-            console.print()  # the last picture ends without a line end there
+            console.print()  # the last frame ends without a newline
 
     def _tell_story(self) -> None:
         if self.failover is None:
@@ -350,7 +350,7 @@ class Demo:
     @staticmethod
     def _judge_failover(failover: Failover | None) -> list[tuple[bool, str]]:
         if failover is None:
-            return [(False, "no leader with a lease was there to be stopped")]
+            return [(False, "there was no leader with a lease to stop")]
         if not failover.seen:
             return [(False, f"no member took over from member {failover.old}")]
         margin_ms = (failover.elected_ns - failover.lease_end_at_most_ns) / 1e6

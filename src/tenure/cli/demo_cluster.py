@@ -42,7 +42,7 @@ class DemoFailure(Exception):
 
 @dataclass
 class Member:
-    """One process of the demo, and the last that was heard of it."""
+    """One member process, and its latest report."""
 
     id: int
     peer: str
@@ -67,7 +67,7 @@ class Member:
 
     @property
     def state(self) -> str:
-        """What it does, as far as this process knows."""
+        """The member's state, as far as this process knows."""
         if self.paused:
             return "stopped"
         if self.process is None or self.process.poll() is not None:
@@ -89,8 +89,8 @@ class DemoCluster:
         """Prepare `directory`.
 
         Args:
-            directory: where the members keep what is theirs, each in a folder of its own.
-            rate: the load that each leader makes on itself; None: none.
+            directory: the parent of the members' data directories.
+            rate: the test load that each leader generates; None: none.
             config: settings of the members, by the names that the file knows; the defaults otherwise.
         """
         self.directory = directory
@@ -144,21 +144,21 @@ class DemoCluster:
         return member, ready
 
     def pause(self, member: Member) -> int:
-        """Stop a member in its tracks; returns the instant before."""
+        """Pause a member with SIGSTOP. Returns the time just before."""
         at_ns = now_ns()
         self._signal(member, signal.SIGSTOP)
         member.paused = True
         return at_ns
 
     def resume(self, member: Member) -> int:
-        """Let a paused member run on; returns the instant before."""
+        """Resume a paused member. Returns the time just before."""
         at_ns = now_ns()
         self._signal(member, signal.SIGCONT)
         member.paused = False
         return at_ns
 
     def kill(self, member: Member) -> int:
-        """End a member without any warning; returns the instant before."""
+        """Kill a member with SIGKILL. Returns the time just before."""
         at_ns = now_ns()
         self._signal(member, signal.SIGKILL)
         assert member.process is not None
@@ -167,7 +167,7 @@ class DemoCluster:
         return at_ns
 
     def terminate(self, member: Member) -> int:
-        """Ask a member to stop, and wait until it has; returns the instant before."""
+        """Stop a member gracefully and wait for it. Returns the time just before."""
         at_ns = now_ns()
         self._signal(member, signal.SIGTERM)
         assert member.process is not None
@@ -176,7 +176,7 @@ class DemoCluster:
         return at_ns
 
     def end_load(self) -> None:
-        """Have every member stop making load on itself."""
+        """Make every member stop its test load."""
         for member in self.members.values():
             self._signal(member, signal.SIGUSR1)
 
@@ -188,7 +188,7 @@ class DemoCluster:
         return None
 
     def stop(self) -> dict[int, int | None]:
-        """Stop every member gracefully, and hard when that takes too long; the exit codes of those that ran."""
+        """Stop every member gracefully, or kill it if that takes too long. Returns the exit codes."""
         running = {m.id: m.process for m in self.members.values() if m.process is not None and m.process.poll() is None}
         for id, process in running.items():
             with contextlib.suppress(ProcessLookupError):
@@ -226,7 +226,7 @@ class DemoCluster:
 
 
 def close_pipes(member: Member) -> None:
-    """Let go of the pipes to a process that has ended."""
+    """Close the pipes to a process that has exited."""
     if member.process is not None:
         for pipe in (member.process.stdin, member.process.stdout):
             if pipe is not None:
@@ -238,14 +238,14 @@ def read_ready_line(member: Member, stream: IO[str], ready: threading.Event) -> 
     with contextlib.suppress(ValueError, OSError):
         line = stream.readline()
         if line:
-            # Not the rest of the line: what it calls `redis` is an address, what a report calls so are counters.
+            # Skip the rest of the line: its `redis` is an address, whereas a report's `redis` holds counters.
             member.report = {"state": "follower", "lease_clock_ns": now_ns(), "pid": json.loads(line)["pid"]}
             member.heard_ns = now_ns()
     ready.set()
 
 
 class Watch:
-    """Asks the members, until it is closed."""
+    """Polls the members until it is closed."""
 
     def __init__(self, cluster: DemoCluster) -> None:
         self._stop = threading.Event()
@@ -261,7 +261,7 @@ class Watch:
             ask(member)
 
     def close(self) -> None:
-        """Ask no more."""
+        """Stop polling."""
         self._stop.set()
         for thread in self._threads:
             thread.join(2 * ASK_S)
@@ -274,7 +274,7 @@ class Watch:
 
 
 def ask(member: Member) -> bool:
-    """Ask one member; whether it answered."""
+    """Poll one member. Returns whether it answered."""
     if member.paused or member.process is None or member.process.poll() is not None:
         return False
     try:

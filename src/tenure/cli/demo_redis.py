@@ -40,7 +40,7 @@ class RedisConnection:
         self._replies = self._socket.makefile("rb")
 
     def call(self, *words: bytes) -> bytes | int | None:
-        """Send a command and wait for its reply, which is no array.
+        """Send a command and wait for its reply, which must not be an array.
 
         Raises:
             RedisError: the reply is an error.
@@ -61,7 +61,7 @@ class RedisConnection:
         """The next reply; raises as `call` does."""
         line = self._replies.readline()
         if not line.endswith(b"\r\n"):
-            raise ConnectionError("the member hung up")
+            raise ConnectionError("the member closed the connection")
         kind, rest = line[:1], line[1:-2]
         match kind:
             case b"-":
@@ -73,7 +73,7 @@ class RedisConnection:
             case b"$" if rest != b"-1":
                 body = self._replies.read(int(rest) + 2)
                 if len(body) != int(rest) + 2:
-                    raise ConnectionError("the member hung up")
+                    raise ConnectionError("the member closed the connection")
                 return body[:-2]
         return None
 
@@ -105,7 +105,7 @@ class RedisClients:
         return self._latencies.summary()
 
     def close(self) -> None:
-        """Stop and hang up."""
+        """Stop the load and close the connections."""
         self._stop.set()
         self._thread.join(4 * ANSWER_S)
 

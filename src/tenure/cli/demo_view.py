@@ -1,6 +1,6 @@
-"""How the demo looks: a picture of the cluster for a terminal, and a line for a script.
+"""Renders the demo: a live view for a terminal, and plain lines for a script.
 
-Everything here is a pure function of what was heard from the members; nothing asks, waits or changes anything.
+Everything here is a pure function of the members' reports.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 __all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "render", "totals"]
 
 MS = 1_000_000
-WIDE = 100  # cells, from which on there is room for explanations
+WIDE = 100  # terminal width from which explanations are shown
 CALLS = {
     "lease_read": ("lease read", "from the leader's memory", "green"),
     "linearizable_read": ("quorum read", "asks a majority first", "cyan"),
@@ -58,7 +58,7 @@ class Failover:
     old_term: int
     how: str
     stopped_ns: int
-    lease_left_ns: int  # of the lease when its holder was stopped, as the holder said last
+    lease_left_ns: int  # when its holder was stopped, according to its last report
     lease_duration_ns: int
     new: int = 0
     new_term: int = 0
@@ -135,12 +135,12 @@ class Totals:
     unknown: int = 0
     failed: int = 0
     lapses: dict[str, int] = field(default_factory=dict)
-    redis: dict[str, int] = field(default_factory=dict)  # what the client beside the cluster counts
+    redis: dict[str, int] = field(default_factory=dict)  # the counters of the demo's Redis client
 
 
 @dataclass
 class Scene:
-    """All there is to show."""
+    """Everything that the demo shows."""
 
     members: Sequence[Member]
     elapsed_s: float
@@ -231,7 +231,7 @@ def members_panel(scene: Scene) -> Panel:
 
 
 def sums(total: Totals) -> Table:
-    """How the lease did so far, over all members."""
+    """The lease counters so far, summed over all members."""
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
@@ -263,7 +263,7 @@ ROLE_STYLES = STYLES | {"stopped": "bold red", "down": "bold red", "silent": "ye
 
 
 def number(value: int | None, known: bool) -> Text:
-    """A number, dimmed when it is not of now."""
+    """A number, dimmed if it is out of date."""
     return Text("-" if value is None else f"{value:,}", style="" if known else "dim")
 
 

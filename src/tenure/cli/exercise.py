@@ -99,7 +99,7 @@ class Exerciser:
         begin = time.perf_counter_ns()
         self._coordinator.lease_read(timeout=CALL_S)
         duration_ns = time.perf_counter_ns() - begin
-        self._look()
+        self._check_counter()
         return duration_ns
 
     def _linearizable_read(self) -> int:
@@ -107,7 +107,7 @@ class Exerciser:
         self._coordinator.linearizable_read(timeout=CALL_S)
         duration_ns = time.perf_counter_ns() - begin
         self._counts["quorum_reads"] += 1
-        self._look()
+        self._check_counter()
         return duration_ns
 
     def _write(self) -> int:
@@ -126,8 +126,8 @@ class Exerciser:
         if not self._leadership[what]:
             self._leadership[what] = now_ns()
 
-    def _look(self) -> None:
-        """After a fence: the counter must show what was acknowledged before the fence."""
+    def _check_counter(self) -> None:
+        """After a fence, check that the counter shows everything that was acknowledged before the fence."""
         shown = int(self._machine.get(COUNTER, True) or 0)
         if shown < self._at_least:
             self._counts["stale"] += 1

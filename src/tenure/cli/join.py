@@ -86,7 +86,7 @@ def invitation_json(settings: Settings) -> dict[str, Any]:
     """Build the invitation that a running member sends to a joining host, apart from the membership.
 
     Raises:
-        Refused: this member's directory does not say what the cluster began with.
+        Refused: this member's directory does not record the cluster's initial configuration.
     """
     return invitation_of(settings.cluster, settings.directory, settings.config)
 
@@ -197,7 +197,7 @@ def admin_of(own: Settings, id: int) -> str | None:
 
 
 def check_cluster(invitation: Invitation, name: str | None) -> None:
-    """Refuse an invitation to another cluster than the one that the settings name."""
+    """Refuse an invitation to a cluster other than the one that the settings name."""
     if name is not None and cluster_uuid(name) != invitation.roster.cluster_id:
         raise InvalidArgument(
             f"cluster: the settings name {name}, but the member asked belongs to {invitation.cluster}", field="cluster"

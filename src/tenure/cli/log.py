@@ -188,7 +188,7 @@ def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
 
 
 def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
-    """Verify every snapshot, and check that each compacted log has one to start from."""
+    """Verify every snapshot, and check that each compacted log has a snapshot to start from."""
     from tenure._storage.snapshot_file import SnapshotFolder
     from tenure.errors import CorruptLog, ForeignCluster
 
@@ -214,7 +214,7 @@ def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, Recov
     for group, log_of in groups.items():
         if log_of.snapshot is not None and group not in joined:
             behind = f"which begins after index {log_of.snapshot.index}"
-            what = f"no sound snapshot joins the log of group {group}, {behind}"
+            what = f"no intact snapshot connects to the log of group {group}, {behind}"
             verdict.damage.append(Finding(verdict.directory, None, what))
 
 
@@ -235,7 +235,7 @@ def lines_of(verdict: Verdict) -> Iterator[str]:
         yield f"{segment['name']}: {state}, {segment['batches']} batches, {segment['end']} of {segment['size']} bytes"
     for snapshot in verdict.snapshots:
         if snapshot["sound"]:
-            use = "" if snapshot["joins"] else ", does not join the log"
+            use = "" if snapshot["joins"] else ", does not connect to the log"
             yield f"{snapshot['name']}: index {snapshot['index']}, {snapshot['size']} bytes{use}"
     for group, found in verdict.groups.items():
         behind = "" if found["snapshot"] is None else f" behind snapshot {found['snapshot']['index']}"

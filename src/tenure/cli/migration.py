@@ -61,7 +61,7 @@ class ProgressBar:
 
 
 class SwitchRequest:
-    """Tells whether the operator has asked for the switch, by SIGUSR1 or at the terminal."""
+    """Detects whether the operator has asked for the switch, by SIGUSR1 or at the terminal."""
 
     def __init__(self) -> None:
         self._requested = False

@@ -54,7 +54,7 @@ Start it, and let new members join it:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def recover(directory: str, member_id: int | None, address: str, confirmed: bool, as_json: bool) -> None:
-    """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must not run."""
+    """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped."""
     from tenure.admin.address import split_address
     from tenure.engine import recovery
     from tenure.errors import TenureError

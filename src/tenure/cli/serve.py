@@ -47,7 +47,7 @@ logger = logging.getLogger("tenure.serve")
 
 EXIT_FAILED = 1
 EXIT_USELESS = 2
-LOOK_S = 0.2
+POLL_S = 0.2
 FILES = {
     "secret_file": "File with the secret that members share, made by `tenure secret`.",
     "certificate_file": "File with this member's certificate, for clients and the admin endpoint.",
@@ -106,7 +106,7 @@ def credential_files(command: Decorated) -> Decorated:
 @click.option(
     "--admin-token-file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="File with the token that operators must show. [default: $TENURE_ADMIN_TOKEN]",
+    help="File with the token that operators must send. [default: $TENURE_ADMIN_TOKEN]",
 )
 @credential_files
 @click.option(
@@ -130,7 +130,7 @@ def credential_files(command: Decorated) -> Decorated:
     "--exercise",
     type=click.FloatRange(1),
     metavar="RATE",
-    help="Make RATE calls per second on itself, to measure latencies.",
+    help="Generate a test load of RATE calls per second, to measure latencies.",
 )
 @click.option(
     "--until-input-ends", is_flag=True, hidden=True, help="Stop when standard input ends, as a parent's pipe does."
@@ -140,7 +140,7 @@ def credential_files(command: Decorated) -> Decorated:
     type=click.Choice(["debug", "info", "warning", "error"]),
     default="info",
     show_default=True,
-    help="The least important messages that go to standard error.",
+    help="The lowest level of messages to log to standard error.",
 )
 def serve(
     file: Path | None,
@@ -421,7 +421,7 @@ class ServedMember:
             if not ready and (joiner is None or joiner.came_back or joiner.done.is_set()):
                 print(self.ready_line(), flush=True)
                 ready = True
-            arrived = signals.wait(LOOK_S)
+            arrived = signals.wait(POLL_S)
             if arrived == signal.SIGUSR1:
                 self._end_exercise()
             elif arrived is not None:

@@ -10,14 +10,14 @@
     [config]
     election_timeout_s = 1.0
 
-`peer`, `redis`, `dynamodb` and `admin` are what others dial. Where this machine listens is the same, unless `listen`,
+`peer`, `redis`, `dynamodb` and `admin` are what others dial. The member listens on the same addresses, unless `listen`,
 `redis_listen`, `dynamodb_listen` and `admin_listen` say otherwise (`listen = "0.0.0.0:7101"`), for one member or, at
 the top, for all.
 
 Relative paths in the file start at its folder. Those in flags start at the working directory.
 
 One file serves every member of the cluster; `--id` says which of them this is. Every mistake is an `InvalidArgument`
-whose message names the place.
+whose message names the setting.
 
 A joining member needs only its own id and address. The rest comes from a running member's invitation (see `join.py`).
 The file and the flags override the invitation, except for the cluster's membership.
@@ -106,7 +106,7 @@ class Settings:
         admin_token: what requests to the admin endpoint must carry; None: nothing.
         roster: the cluster's initial configuration, for a member that joins later; None: `members`.
         redis_password: the password of Redis clients, if any.
-        dynamodb_keys: secrets of DynamoDB clients by access key id; without any, every signature will do.
+        dynamodb_keys: secrets of DynamoDB clients by access key id; without any, every signature is accepted.
         dynamodb_keys_file: the file with those keys, reloaded when it changes.
         io_threads: how many threads serve Redis clients in addition to the main loop.
     """

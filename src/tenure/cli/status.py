@@ -132,7 +132,7 @@ def ask(address: str, timeout: float, tls: ssl.SSLContext | None) -> dict[str, A
 
 
 def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = True) -> Table:
-    """The members as a table, for `rich`; fewer columns where there is little room."""
+    """The members as a table, for `rich`; fewer columns on a narrow terminal."""
     from rich import box
     from rich.table import Table
     from rich.text import Text
@@ -163,7 +163,7 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
     return table
 
 
-# Name, whether its values are numbers, and whether it is shown where there is little room.
+# The name, whether its values are numbers, and whether it is shown on a narrow terminal.
 COLUMNS = (
     ("member", False, True),
     ("state", False, True),

@@ -20,7 +20,7 @@ __all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
 
 T = TypeVar("T")
 
-OWN = 16  # the database that no Redis client can choose or flush
+OWN = 16  # the database that no Redis client can select or flush
 
 
 class Reader(Protocol):
@@ -58,7 +58,7 @@ class Space(Protocol):
         ...
 
     def instant(self, *, consistent: bool = True) -> Reader | None:
-        """The newest state, or a recent one if not `consistent`; None where it must be waited for: see `read`."""
+        """Return the newest state, or a recent one if not `consistent`. None if that needs waiting: see `read`."""
         ...
 
     async def read(self, function: Callable[[Reader], T], *, consistent: bool = True) -> T:
@@ -72,8 +72,8 @@ class Space(Protocol):
     async def write(self, function: Callable[[Writer], T]) -> T:
         """Run `function` as a transaction, and return its result.
 
-        It may be called again after a conflict. What it raises is an answer like its return value, true of one instant;
-        then nothing is written.
+        It may be called again after a conflict. An exception that it raises reflects one consistent state, like its
+        return value, and nothing is written.
 
         Raises:
             OutcomeUnknown: it may have been carried out.
@@ -119,7 +119,7 @@ class StoreSpace:
         return healthy(self._engine)
 
     def instant(self, *, consistent: bool = True) -> Reader | None:
-        """See `Space`. The lease covers it, or it need not."""
+        """See `Space`. Succeeds if the lease is valid or `consistent` is false."""
         return self._transactions.instant_now(self._database, fenced=consistent)
 
     async def read(self, function: Callable[[Reader], T], *, consistent: bool = True) -> T:

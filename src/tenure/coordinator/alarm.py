@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Alarm", "watcher_of"]
 
-LOOK_S = 0.2  # between two checks whether the member has ended
+POLL_S = 0.2  # between two checks whether the member has ended
 TAKEOVER_S = 0.01  # between two checks for the next holder
 PAGE = 1000
 
@@ -114,7 +114,7 @@ class Alarm:
             time.sleep(TAKEOVER_S)
             return None
         if seen is not None and seen[0] is view:
-            call_blocking(await_change, view, seen[1], LOOK_S)
+            call_blocking(await_change, view, seen[1], POLL_S)
         return view, journal_version(view)
 
     def _run(self) -> None:

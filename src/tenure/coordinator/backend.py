@@ -94,10 +94,10 @@ class Backend(Requests, Protocol):
         """Return the newest state, or a recent one if not `fenced`. Return None instead of waiting."""
 
     def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
-        """Yield every change in a range of keys after a place, and wait for more."""
+        """Yield every change in a range of keys after a cursor, and wait for more."""
 
     def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
-        """See `changes`. Without a place, it begins at the newest state."""
+        """See `changes`. Without a cursor, it begins at the newest state."""
 
     def count(self) -> int:
         """Return the number of keys; it may be out of date."""

@@ -1,7 +1,7 @@
 """The clock with which clients measure durations. It keeps running while the machine is suspended.
 
-Only its differences mean something. Waits of the operating system stand still with the machine, so a wait that must end
-at an instant of this clock sleeps in short steps.
+Only its differences mean something. The operating system's timeouts do not advance during a suspend, so a wait that
+must end at an instant of this clock sleeps in short steps.
 """
 
 from __future__ import annotations

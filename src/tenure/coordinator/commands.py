@@ -33,14 +33,14 @@ def number(value: int) -> bytes:
     return b"%d" % value
 
 
-def life(ex: float | None, px: int | None) -> tuple[bytes, ...]:
+def ttl_arguments(ex: float | None, px: int | None) -> tuple[bytes, ...]:
     """Return the arguments that set a TTL, or none for no TTL."""
     return () if ex is None and px is None else (b"PX", number(ttl_ms(ex, px)))
 
 
 def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # noqa: A001 - as Redis calls it
     """Build the request that sets a key."""
-    return encode((b"SET", key_bytes(key), value_bytes(value), *life(ex, px)))
+    return encode((b"SET", key_bytes(key), value_bytes(value), *ttl_arguments(ex, px)))
 
 
 def set_many(pairs: Pairs) -> bytes:
@@ -53,14 +53,14 @@ def set_many(pairs: Pairs) -> bytes:
 
 def set_if_absent(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:
     """Build the request that sets a key only if it does not exist."""
-    return encode((b"SET", key_bytes(key), value_bytes(value), b"NX", *life(ex, px)))
+    return encode((b"SET", key_bytes(key), value_bytes(value), b"NX", *ttl_arguments(ex, px)))
 
 
 def compare_and_set(key: Key, expected: bytes | None, value: bytes, ex: float | None, px: int | None) -> bytes:
     """Build the request that sets a key only if its value is `expected`; None: only if it does not exist."""
     if expected is None:
         return set_if_absent(key, value, ex, px)
-    return encode((b"SET", key_bytes(key), value_bytes(value), b"IFEQ", value_bytes(expected), *life(ex, px)))
+    return encode((b"SET", key_bytes(key), value_bytes(value), b"IFEQ", value_bytes(expected), *ttl_arguments(ex, px)))
 
 
 def delete(keys: tuple[Key, ...]) -> bytes:
@@ -112,7 +112,7 @@ def settle(keys: Iterable[bytes]) -> bytes:
 
 
 def settle_all(database: int) -> bytes:
-    """An empty transaction with a range: the leader removes all expired keys before it checks a range."""
+    """Build an empty transaction with a range: the leader removes all expired keys before it checks a range."""
     return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
 
 
@@ -120,11 +120,11 @@ def settle_all(database: int) -> bytes:
 
 
 def outcome(result: ProposalResult) -> Any:
-    """What the store answered to a request.
+    """Decode the store's answer to a request.
 
     Raises:
         InvalidArgument: the store refused it; nothing was changed.
-        StoreFull: there is no room for it; nothing was changed.
+        StoreFull: the store is full; nothing was changed.
     """
     if result.value is None:
         return None
@@ -153,7 +153,7 @@ def refusal(reply: str) -> TenureError:
     if reply.startswith("CHANGED"):
         return Conflict("something that was read has changed meanwhile")
     if reply.startswith("COMPACTED"):
-        return Compacted("the changes after this place are no longer kept: begin again with a snapshot")
+        return Compacted("the changes after this position are no longer kept: start again with a snapshot")
     if reply.startswith("OOM"):
         return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
     if "was executed" in reply:
@@ -206,7 +206,7 @@ def several(keys: Iterable[Key]) -> list[bytes]:
 
 
 def value_bytes(value: object) -> bytes:
-    """A value as the store has it. Text is refused, since what is read is bytes and would not equal it."""
+    """Convert a value to bytes. Text is refused, because reads return bytes, which would not equal it."""
     if isinstance(value, str):
         raise InvalidArgument(
             "value: a value is bytes: write text.encode(), and .decode() what you read", field="value"
@@ -215,7 +215,7 @@ def value_bytes(value: object) -> bytes:
 
 
 def as_bytes(field: str, given: object, wanted: str) -> bytes:
-    """What is bytes, or a buffer of bytes."""
+    """Convert bytes or any other buffer to bytes."""
     if isinstance(given, bytes):
         return given
     if isinstance(given, bytearray | memoryview):
@@ -242,7 +242,7 @@ def deadline_of(timeout: float | None) -> float | None:
 
 
 def left_of(deadline: float | None) -> float | None:
-    """What is left until then, as a time limit."""
+    """The time left until `deadline`, as a timeout."""
     return None if deadline is None else deadline - now_s()
 
 
@@ -273,7 +273,7 @@ def seconds(left_ms: int | None) -> float | None:
 
 
 def checked_delta(delta: int) -> int:
-    """`delta` as the store takes it."""
+    """Validate an increment."""
     if not isinstance(delta, int):
         raise InvalidArgument(f"delta: {delta!r} is not a whole number", field="delta")
     if not -INT64_MAX - 1 <= delta <= INT64_MAX:
@@ -282,7 +282,7 @@ def checked_delta(delta: int) -> int:
 
 
 def whole(answer: Any) -> int:
-    """An answer that is a number."""
+    """Check that an answer is an integer, and return it."""
     if not isinstance(answer, int):
         raise TypeError(f"the store answered {answer!r} instead of a number")
     return answer

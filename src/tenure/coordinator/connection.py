@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 __all__ = ["Connection"]
 
 DIAL_S = 2.0
-GREET_S = 5.0  # a member that accepts connections and never answers costs no more; the next one is asked
-LOOK_S = 1.0  # how often a wait checks the clock, because socket timeouts ignore a suspend
+GREET_S = 5.0  # after this, a member that accepts connections but never answers is skipped
+POLL_S = 1.0  # how often a wait checks the clock, because socket timeouts ignore a suspend
 # A dead machine sends nothing, and a lock wait may have no timeout. Keepalives notice it within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)
@@ -28,7 +28,7 @@ KEEPALIVE = [
     if hasattr(socket, name)
 ]
 MOST_LINE = 1 << 16
-SENT_AT_ONCE = 1 << 13  # bytes that the system takes without waiting for the member
+SENT_AT_ONCE = 1 << 13  # bytes that the kernel accepts without blocking
 
 connections: WeakSet[Connection] = WeakSet()  # of this process
 
@@ -45,7 +45,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class Connection:
-    """One socket, in the protocol of Redis. One thread at a time, but for `end`."""
+    """One socket, in the protocol of Redis. One thread at a time, except for `end`."""
 
     def __init__(
         self, address: tuple[str, int], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
@@ -79,7 +79,7 @@ class Connection:
             self._socket.settimeout(timeout_s)
             self._socket.sendall(request)
             request = b""
-        self._socket.settimeout(None if timeout_s is None else min(timeout_s, LOOK_S))
+        self._socket.settimeout(None if timeout_s is None else min(timeout_s, POLL_S))
         if request:
             self._socket.sendall(request)
         return self._reply()
@@ -138,7 +138,7 @@ class Connection:
                 left = self._deadline - now_s()
                 if left <= 0:
                     raise
-                self._socket.settimeout(min(left, LOOK_S))
+                self._socket.settimeout(min(left, POLL_S))
                 continue
             if size == 0:
                 raise ConnectionError("the connection has ended")
@@ -147,10 +147,10 @@ class Connection:
     def end(self) -> None:
         """Shut the socket down, so that the member stops waiting. Any thread; a waiting one gets an OSError."""
         with suppress(OSError):
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # of TLS too, which another thread may be in
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # also for TLS, which another thread may be using
 
     def close(self) -> None:
-        """End it, also for children that were forked meanwhile and have copies of the socket."""
+        """Close the connection, also for forked children that have copies of the socket."""
         self.end()
         connections.discard(self)
         self._socket.close()

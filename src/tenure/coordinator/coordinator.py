@@ -1,14 +1,14 @@
 """`Coordinator`: commands and fenced reads over the engine of one group, whichever engine it is.
 
 It is thin. Over an engine that keeps the lease itself (a `LeaseReader` whose duration is not zero), `lease_read` and
-`try_lease_read` are the engine's own methods, bound once: no frame of this module stands on the hot path. Over an
-engine that only reports how long a confirmation by a quorum is worth (a `LeaseProvider`), the coordinator keeps a lease
-word of its own, which commits extend. Over any other engine, and where the duration is zero, every lease read asks a
-quorum. Any thread may call anything.
+`try_lease_read` are the engine's own methods, bound once: this module adds no Python frame to the hot path. Over an
+engine that only reports how long a lease a quorum confirmation grants (a `LeaseProvider`), the coordinator keeps a
+lease word of its own, which commits extend. Over any other engine, and where the duration is zero, every lease read
+asks a quorum. Any thread may call anything.
 
-Nothing here remembers that a lease is held: each read loads the word and the clock anew, and the applied index after
+Nothing here remembers that a lease is held: each read loads the word and the clock again, and the applied index after
 them. The instant from which an extension counts, and the generation it belongs to, are taken before the command is
-handed to the engine; an engine that lost leadership in between finds the generation gone.
+handed to the engine; an engine that lost leadership in between has invalidated that generation.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Coordinator:
         if duration_ns > 0 and isinstance(engine, LeaseReader):
             self.lease_read = engine.lease_read
             self.try_lease_read = engine.try_lease_read
-            if isinstance(compiled, Fence):  # an engine that wraps another has a word to say in each read
+            if isinstance(compiled, Fence):  # an engine that wraps another must see each read
                 self.fence = ClosableFence(compiled)
         elif duration_ns > 0 and isinstance(engine, LeaseProvider):
             self._own = OwnLease(engine, engine)
@@ -167,7 +167,7 @@ class Coordinator:
         """The keys and values of this group, fenced.
 
         Raises:
-            InvalidArgument: what the engine applies commands to is no `KeyValueMachine`.
+            InvalidArgument: the engine's state machine is not a `KeyValueMachine`.
         """
         if self._kv is None:
             from tenure._store.machine import KeyValueMachine
@@ -191,7 +191,7 @@ class Coordinator:
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly."""
         self._closed = True
-        self.lease_read = self._read_by_quorum  # which says that it is closed, whatever becomes of the engine
+        self.lease_read = self._read_by_quorum  # which raises `Closed`, even if the engine stays open
         self.try_lease_read = no_lease
         if self.fence is not None:
             self.fence.close()
@@ -233,8 +233,8 @@ def no_lease() -> None:
 class OwnLease:
     """The lease that a coordinator keeps over an engine which reports a duration and nothing else.
 
-    Commits extend it, losses of leadership end it; a conflict, a bad command or a deadline does neither. It is never
-    extended beyond what the engine's duration is worth, counted from before the engine saw the command.
+    Commits extend it, and a loss of leadership ends it; a conflict, a bad command or a deadline does neither. It is
+    never extended beyond the engine's lease duration, counted from before the engine saw the command.
     """
 
     def __init__(self, engine: Engine, provider: LeaseProvider) -> None:
@@ -269,6 +269,6 @@ class OwnLease:
         return status.state is State.LEADER and status.term == term
 
     def close(self) -> None:
-        """No lease from here on."""
+        """End the lease permanently."""
         self.lease.close()
         self._deregister()

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Process:
-    """One process. Its parent and its children have others."""
+    """Identifies one process. Its parent and its children have different instances."""
 
     def __init__(self) -> None:
         self.making = threading.RLock()
@@ -44,14 +44,14 @@ if hasattr(os, "register_at_fork"):
 
 
 class PerProcess(Generic[T]):
-    """Something that each process makes when it first asks for it. Any thread."""
+    """A value that each process creates on first use. Any thread."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
         self._made: tuple[Process, T] | None = None
 
     def get(self) -> T:
-        """This process's own."""
+        """Return this process's value."""
         made = self._made
         if made is None or made[0] is not process:
             with process.making:

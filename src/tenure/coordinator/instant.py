@@ -68,7 +68,7 @@ class Draft(Instant):
         if key in self._writes:
             written = self._writes[key]
             return None if written is None else written[0]
-        self._keys[key] = True  # a collection raises, and is there
+        self._keys[key] = True  # a collection raises an error, but it exists
         value = self.state.get(key, self.database)
         self._keys[key] = value is not None
         return value
@@ -76,7 +76,7 @@ class Draft(Instant):
     def items(
         self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values as they will be; what was written behind the beginning of the walk may be left out."""
+        """Keys and values including this transaction's writes. Writes made during the iteration may be left out."""
         own = sorted((key for key in self._writes if first <= key and (end is None or key < end)), reverse=backwards)
         stored = super().items(first, end, backwards=backwards)
         place = len(self._ranges)
@@ -86,7 +86,7 @@ class Draft(Instant):
             if key == last:
                 continue
             last = key
-            # Only what was handed out counts as read: changes behind it are no conflict.
+            # Only the keys that were yielded count as read, so changes beyond them cause no conflict.
             self._ranges[place] = (key, end) if backwards else (first, key + b"\0")
             if key not in self._writes:
                 yield key, value
@@ -104,7 +104,7 @@ class Draft(Instant):
 
     @property
     def writes(self) -> bool:
-        """Whether there is anything to be carried out."""
+        """Whether the transaction has any writes."""
         return bool(self._writes)
 
     def request(self) -> bytes:
@@ -115,6 +115,6 @@ class Draft(Instant):
         return transaction.encode(self.database, self.state.version, self._keys, ranges, self._writes)
 
     def read(self, number: int) -> bytes | None:
-        """What the leader means by a number: a key that was read, or the first of a range."""
+        """Return the key that the leader reports by this number: a key that was read, or the start of a range."""
         read = [*self._keys, *(first for first, end in self._ranges if first != end)]
         return read[number] if number < len(read) else None

@@ -2,7 +2,7 @@
 
 A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
 this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A write
-is a request that the leader decides: does the key exist, what does it hold. So two callers never race between a check
+is a request that the leader evaluates, including any condition on the key. So two callers never race between a check
 and a write. Any thread may call anything; `aio` is the same for asyncio.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
@@ -39,21 +39,21 @@ __all__ = ["AsyncKeyValue", "KeyValue"]
 
 T = TypeVar("T")
 
-ROLE = b"\0role:"  # apart from the names of locks
+ROLE = b"\0role:"  # keeps roles separate from the names of locks
 NOT_PICKLED = (
     "a store cannot be pickled: write `tenure.connect(...)` where the other process needs it, with the addresses "
     "at which Redis clients reach the members"
 )
-BREATH = 1000  # keys of a listing, after which other tasks run
+BREATH = 1000  # a listing yields to other tasks after this many keys
 
 
 class KeyValue(LeaseReads, ServiceCalls):
     """Keys and values of one group. Made by `Coordinator.kv`.
 
     Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
-    and returns once it has applied them. If an answer is lost, the write is repeated and counts once. It raises
-    `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may have
-    taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
+    and returns once it has applied them. If an answer is lost, the write is retried and takes effect only once. It
+    raises `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may
+    have taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
 
     A read with `max_age` may miss what was written through other members in the last `max_age` seconds. In return,
     followers answer it from their own memory.
@@ -62,7 +62,7 @@ class KeyValue(LeaseReads, ServiceCalls):
     `key in kv` work as with a dictionary, within the engine's own time limit.
 
     Attributes:
-        transactions: what makes them, for adapters.
+        transactions: creates transactions, for adapters.
     """
 
     transactions: Transactions
@@ -91,7 +91,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         return Snapshot(Instant(state), age)
 
     def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
-        """`get`, where the lease does not answer it."""
+        """The general path of `get`, for reads that the lease does not cover."""
         if recent := self._recent(max_age):
             return recent.get(key)
         return self._backend.get(key_bytes(key), timeout)
@@ -137,7 +137,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         max_age: float | None = None,
         timeout: float | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values of one instant, which is that of this call; see `Snapshot.items`."""
+        """Keys and values as of the moment of this call; see `Snapshot.items`."""
         then = self.snapshot(max_age=max_age, timeout=timeout)
         return then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
 
@@ -321,7 +321,7 @@ class KeyValue(LeaseReads, ServiceCalls):
     # ------------------------------------------------------------------------------------------------------- facts
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Raises a `TypeError`: what a store rests on belongs to one process."""
+        """Raises `TypeError`: a store belongs to one process."""
         raise TypeError(NOT_PICKLED)
 
     def __bool__(self) -> bool:
@@ -365,7 +365,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         return self
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Raises a `TypeError`, as of a `KeyValue`."""
+        """Raises `TypeError`, like `KeyValue`."""
         raise TypeError(NOT_PICKLED)
 
     # ------------------------------------------------------------------------------------------------------- reads
@@ -450,7 +450,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         max_age: float | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        """As `KeyValue.items`, for `async for`; the instant is that of the first step. Others run meanwhile."""
+        """As `KeyValue.items`, for `async for`. It shows the state at the first step, and lets other tasks run."""
         then = await self.snapshot(max_age=max_age, timeout=timeout)
         for number, pair in enumerate(then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit), 1):
             yield pair

@@ -34,10 +34,10 @@ __all__ = ["AsyncLock", "Lock"]
 
 CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
 RENEWALS = 6  # within that time
-LOOK_S = 0.05  # how often a wait checks the clock, because timeouts ignore a suspend
+POLL_S = 0.05  # how often a wait checks the clock, because timeouts ignore a suspend
 MOST_NAME = 1000
-GRACE_S = 5.0  # for the answer, where a lock is not had in time
-WITHDRAWAL_S = 1.0  # for which a caller that gives up waits until the lock is certainly not left with it
+GRACE_S = 5.0  # extra time for the answer when the wait for a lock times out
+WITHDRAWAL_S = 1.0  # how long a caller that gives up waits for confirmation that it does not hold the lock
 TAKEN = "another client has the lock"
 
 Steps: TypeAlias = "Generator[tuple[bytes, float | None], ProposalResult, None]"  # requests and their time limits
@@ -54,13 +54,13 @@ class Claim:
     def __init__(self, name: bytes, ttl: float) -> None:
         self._name = name
         if len(self._name) > MOST_NAME:
-            raise InvalidArgument(f"name: a lock's name has {MOST_NAME} bytes at most", field="name")
+            raise InvalidArgument(f"name: a lock's name has at most {MOST_NAME} bytes", field="name")
         self._ttl_ms = duration_ms("ttl", ttl)
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN
         self._pause_s = self._certain_s / RENEWALS
         self.holder = 0
-        self._process: Process | None = None  # that has asked for it
+        self._process: Process | None = None  # the process that requested it
         self._granted = False
         self._renewed = 0.0
         self._until = 0.0
@@ -78,11 +78,11 @@ class Claim:
         return self._process is not None and self._process is not this_process()
 
     def again(self) -> Claim:
-        """The same lock, to be asked for anew."""
+        """Return a new claim for the same lock."""
         return Claim(self._name, self._ttl)
 
     def ask(self, kind: int, patience_ms: int = 0) -> bytes:
-        """A request for it."""
+        """Build a request for this lock."""
         return locks.encode(kind, self._name, self.holder, self._ttl_ms, patience_ms)
 
     def take(self, timeout: float | None) -> Steps:
@@ -99,14 +99,14 @@ class Claim:
             left = left_of(deadline)
             if left is None:
                 result = yield self.ask(locks.TAKE, locks.FOR_EVER_MS), math.inf
-            else:  # the leader knows best when time is up
+            else:  # the leader decides when the wait times out
                 result = yield self.ask(locks.TAKE, max(0, math.ceil(left * 1000))), max(0, left) + GRACE_S
             self._granted = self._note(result)
             if not self._granted:
                 raise Timeout(TAKEN)
             if now_s() + self._pause_s < asked + self._certain_s:
                 break
-            asked = now_s()  # it was taken at some instant since: only this makes it certain for how long
+            asked = now_s()  # the grant time is unknown, so only a renewal shows how long it is held
             if self._note((yield self.ask(locks.KEEP), None)):
                 break
         self._hold(asked)
@@ -126,7 +126,7 @@ class Claim:
         return self._granted or not isinstance(error, TenureError) or isinstance(error, (OutcomeUnknown, Closed))
 
     def renew(self) -> tuple[bytes, float]:
-        """What the leader is asked from time to time, and how long to wait for the answer."""
+        """Return the renewal request and its timeout."""
         self._renewed = now_s()
         return self.ask(locks.KEEP), max(0.001, min(2 * self._pause_s, self._until - self._renewed))
 
@@ -148,12 +148,12 @@ class Claim:
         return self._lost
 
     def end(self) -> None:
-        """It is given back."""
+        """Mark the lock as released."""
         self._until = 0.0
 
     @property
     def leave_s(self) -> float:
-        """How long it is worth telling the group that it is given back."""
+        """The timeout for releasing the lock."""
         return self._ttl / 3
 
 
@@ -175,7 +175,7 @@ class Loss(threading.Event):
             left = deadline - now_s()
             if left <= 0:
                 return False
-            super().wait(min(left, LOOK_S))
+            super().wait(min(left, POLL_S))
         return True
 
 
@@ -194,7 +194,7 @@ class AsyncLoss(asyncio.Event):
         """Wait until the lock may be lost."""
         while not self.is_set():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_S):
+                async with asyncio.timeout(POLL_S):
                     await super().wait()
         return True
 
@@ -263,7 +263,7 @@ class Lock:
 
     def __exit__(self, *exc_info: Any) -> None:
         claim = self._claim
-        if claim.is_inherited or self._depth == 0:  # the parent's, which goes on with it
+        if claim.is_inherited or self._depth == 0:  # it belongs to the parent process, which keeps it
             return
         self._depth -= 1
         try:
@@ -285,7 +285,7 @@ class Lock:
         while not over.wait(claim.until_renewal_s()):
             request, limit_s = claim.renew()
             kept = True
-            with contextlib.suppress(TenureError):  # there is time to ask again
+            with contextlib.suppress(TenureError):  # there is time to retry
                 kept = claim.was_renewed(self._backend.dispatch_once(request, timeout=limit_s))
             if not kept or claim.is_lost():
                 self.lost.set()
@@ -361,7 +361,7 @@ class AsyncLock:
 
     async def __aexit__(self, *exc_info: Any) -> None:
         claim = self._claim
-        if claim.is_inherited or self._depth == 0:  # the parent's, which goes on with it
+        if claim.is_inherited or self._depth == 0:  # it belongs to the parent process, which keeps it
             return
         self._depth -= 1
         if self._depth:
@@ -384,7 +384,7 @@ class AsyncLock:
             await asyncio.sleep(claim.until_renewal_s())
             request, limit_s = claim.renew()
             kept = True
-            with contextlib.suppress(TenureError):  # there is time to ask again
+            with contextlib.suppress(TenureError):  # there is time to retry
                 kept = claim.was_renewed(await self._backend.dispatch_once_for_asyncio(request, limit_s))
             if not kept or claim.is_lost():
                 self.lost.set()

@@ -79,7 +79,7 @@ class Store(KeyValue):
             await self._end_services_for_asyncio()
         finally:
             await self.engine.aio.close()
-        self.close()  # what is left of the coordinator
+        self.close()  # closes the rest of the coordinator
 
     def __repr__(self) -> str:
         return f"<Store of {self.engine!r}>"

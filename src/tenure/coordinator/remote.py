@@ -57,10 +57,11 @@ PAUSE_S = 0.05
 ANY_FATE = "it may take effect now, later or never"
 NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
-ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")  # replies that say: not carried out, and another time or member may
+# Replies that mean "not executed"; a retry or another member may succeed.
+ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
 NEEDS_A_MEMBER = "this needs a member in this process: `tenure.open`"
 USE_RUN = "reads over a connection would block the event loop: use `run`, whose function has a thread"
-MOST_THREADS = 256  # that wait for asyncio's callers; as many more wait for locks
+MOST_THREADS = 256  # worker threads for asyncio's calls; as many again wait for locks
 
 T = TypeVar("T")
 
@@ -71,22 +72,22 @@ class Kind(Enum):
     READ = auto()
     WRITE = auto()
     WAIT = auto()  # a write that may wait for as long as its caller does
-    GIVE_BACK = auto()  # ... that is made also when its caller has gone, or this end is closed
+    GIVE_BACK = auto()  # a release, which is sent even if its caller is gone or the client is closed
 
 
 KINDS = {locks.TAKE: Kind.WAIT, locks.KEEP: Kind.WRITE, locks.GIVE_BACK: Kind.GIVE_BACK}
 
 
 class NotDoneError(Exception):
-    """A member has certainly not carried it out."""
+    """The member certainly did not execute the request."""
 
 
 class Caller:
-    """The caller for which a thread asks. Once it has gone, the thread asks nothing more for it."""
+    """The caller that a worker thread serves. Once it is gone, the thread sends nothing more for it."""
 
     def __init__(self) -> None:
         self.has_gone = False
-        self._blocked: Connection | None = None  # for a lock, on this connection
+        self._blocked: Connection | None = None  # the connection on which it waits for a lock
 
     def wait(self, connection: Connection, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """The reply to a command that may wait for as long as the caller does."""
@@ -99,24 +100,24 @@ class Caller:
             self._blocked = None
 
     def leave(self) -> None:
-        """The caller has gone; a member at which it waits for a lock is told so. Any thread."""
+        """Mark the caller as gone, and cancel its wait for a lock. Any thread."""
         self.has_gone = True
         blocked = self._blocked
         if blocked is not None:
             blocked.end()
 
 
-PRESENT = Caller()  # of a thread that asks for itself: it stays until it has its answer
+PRESENT = Caller()  # for a thread that calls directly, and so always waits for its answer
 
 
 class Here(threading.local):
-    """What a thread knows of the call that it makes."""
+    """A thread's state during a call."""
 
     caller = PRESENT
 
 
 class Own:
-    """What one process has of a `Remote`."""
+    """The per-process state of a `Remote`."""
 
     def __init__(self) -> None:
         self.session = Session()
@@ -124,7 +125,8 @@ class Own:
         self.here = Here()
         self.waiting: set[Caller] = set()
         self.threads = ThreadPoolExecutor(MOST_THREADS, "tenure-connect")
-        self.waiting_threads = ThreadPoolExecutor(MOST_THREADS, "tenure-wait")  # else none is left to give a lock back
+        # A separate pool, so that threads are always left to release locks.
+        self.waiting_threads = ThreadPoolExecutor(MOST_THREADS, "tenure-wait")
 
 
 class Remote(CommandReads):
@@ -134,7 +136,7 @@ class Remote(CommandReads):
         self, addresses: Sequence[tuple[str, int]], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
     ) -> None:
         self._addresses = tuple(addresses)
-        self._turn = 0  # of the member that is asked now, counted without end
+        self._turn = 0  # selects the current member; it only increases
         self._password = password
         self._tls = tls
         self._timeout_s = timeout_s
@@ -184,7 +186,7 @@ class Remote(CommandReads):
                 del own.here.caller
 
         threads: ThreadPoolExecutor | None = own.waiting_threads if waits else own.threads
-        if self._closed:  # something is given back
+        if self._closed:  # a release after the client was closed
             threads = None
         try:
             return await asyncio.get_running_loop().run_in_executor(threads, carry_out)
@@ -220,7 +222,7 @@ class Remote(CommandReads):
 
         Raises:
             Timeout: no member took it in time.
-            OutcomeUnknown: of a write, one did, and no answer came.
+            OutcomeUnknown: a member took a write, but no answer came.
             InvalidArgument, StoreFull, Unauthorized: it was refused.
             CredentialsError: the member's certificate is not trusted.
         """
@@ -230,7 +232,7 @@ class Remote(CommandReads):
         if timeout_s is not None:
             check_seconds("timeout", timeout_s)
         deadline = begun + (self._timeout_s if timeout_s is None else timeout_s)
-        unknown = False  # once a member may have carried it out, no refusal of another one says that it never will be
+        unknown = False  # once a member may have executed it, another member's refusal proves nothing
         error: BaseException | None = None
         if kind is Kind.WAIT:
             caller = Caller() if caller is PRESENT else caller
@@ -244,7 +246,7 @@ class Remote(CommandReads):
                     if unknown:
                         raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}") from error
                     last = "" if error is None else f"; the last attempt ended with: {error}"
-                    raise Timeout(f"no member could be asked in time{last}") from error
+                    raise Timeout(f"no member could be reached in time{last}") from error
                 try:
                     return self._ask_one(own, caller, words, left, kind)
                 except NotDoneError as elsewhere:
@@ -273,10 +275,10 @@ class Remote(CommandReads):
             raise asyncio.CancelledError
 
     def _ask_one(self, own: Own, caller: Caller, words: Sequence[bytes], timeout_s: float, kind: Kind) -> Any:
-        """The reply of the member whose turn it is.
+        """Send the request to the current member and return its reply.
 
         Raises:
-            NotDoneError: another member, or another time, may do.
+            NotDoneError: a retry or another member may succeed.
             OutcomeUnknown: it was sent, and no answer came.
         """
         connection = None
@@ -295,7 +297,7 @@ class Remote(CommandReads):
             raise told(text) from refused
         except ssl.SSLCertVerificationError as untrusted:
             raise CredentialsError(f"the certificate of the member is not trusted: {untrusted}") from untrusted
-        except (OSError, ValueError) as broken:  # the latter: what came is no reply
+        except (OSError, ValueError) as broken:  # ValueError: the reply is malformed
             if connection is None:
                 raise NotDoneError from broken
             connection.close()
@@ -344,7 +346,7 @@ class Remote(CommandReads):
 def told(reply: str) -> Exception:
     """Convert an error reply to an exception."""
     if reply == "ERR not a request":
-        return InvalidArgument("the number of this request was another one's", reason=NUMBER_TAKEN)
+        return InvalidArgument("another request has already used this request's number", reason=NUMBER_TAKEN)
     if reply.startswith(NOT_ADMITTED):
         return Unauthorized(reply)
     return refusal(reply)
@@ -408,7 +410,7 @@ class AsyncConnected(AsyncKeyValue):
         max_age: float | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        """As `KeyValue.items`; all of them are there before the first is given."""
+        """As `KeyValue.items`, but fetches all items before it yields the first."""
         items = partial(
             self._store.items,
             prefix,
@@ -432,7 +434,7 @@ class AsyncConnected(AsyncKeyValue):
         *,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> T:
-        """As `KeyValue.run`; `function` runs in a thread of its own and is no coroutine function."""
+        """As `KeyValue.run`; `function` runs in a thread of its own and must not be a coroutine function."""
 
         def attempt(transaction: Transaction) -> T:
             result = function(transaction)

@@ -1,7 +1,7 @@
 """`Session`: numbers writes, so that one that is resent after a lost answer is executed only once.
 
-The leader keeps what it answered to a numbered request that changed something, and a repetition gets it again. Each
-request also says from which number on this session still waits for answers; what was kept of earlier ones goes.
+The leader keeps what it answered to a numbered request that changed something, and a retry gets the same answer. Each
+request also carries the lowest number that the session still waits for, and the leader drops earlier answers.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["REPEATED_S", "Session"]
 
-REPEATED_S = 43200.0  # for so long a write may be sent again: members forget their answers after a day
+REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
 UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
@@ -38,7 +38,10 @@ class Session:
 
     @contextmanager
     def numbered(self, request: bytes) -> Iterator[bytes]:
-        """Give a request its number. Within the block it may be sent any number of times, and counts once."""
+        """Give a request its number.
+
+        Within the block it may be sent any number of times, and takes effect only once.
+        """
         with self._lock:
             self._last = number = self._last + 1
             self._open[number] = None

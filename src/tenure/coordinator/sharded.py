@@ -67,7 +67,7 @@ class ShardedCoordinator:
         """Create a coordinator over all groups of `engine`, which it then owns.
 
         Args:
-            engine: opened with as many `groups` as there are to be.
+            engine: an engine that was opened with `groups`.
             forward: as for `Coordinator`.
         """
         return cls([Coordinator(group, forward=forward) for group in engine.groups])
@@ -168,7 +168,7 @@ class ShardedKeyValue:
         return [found[key] for key in wanted]
 
     def set_many(self, pairs: Mapping[Key, bytes], *, timeout: float | None = None) -> None:
-        """Set all of them or none.
+        """Set all keys atomically.
 
         Raises:
             SpansGroups: they belong to several groups; nothing has happened.

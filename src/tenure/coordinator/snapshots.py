@@ -48,12 +48,12 @@ class Snapshot:
 
     @property
     def age(self) -> float:
-        """How many seconds it can have been behind the group when it was taken; 0 without `max_age`."""
+        """The most seconds that it was behind the group when it was taken; 0 without `max_age`."""
         return self._age
 
     @property
     def version(self) -> int:
-        """Which state it is: a later one has a higher version, the same on all members."""
+        """The state's version, which is the same on all members. Later states have higher versions."""
         return self._open().state.version
 
     @property

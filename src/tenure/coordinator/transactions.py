@@ -1,4 +1,4 @@
-"""Transactions: reads and writes of one instant, carried out as a whole or not at all.
+"""Transactions: reads and writes of one instant, committed atomically.
 
 A transaction reads a committed state in this process and buffers its writes. At the end, the leader checks whether
 anything that it read has changed. If so, it raises `Conflict` and has no effect; otherwise all its writes are applied.
@@ -38,17 +38,17 @@ __all__ = ["Transaction", "Transactions"]
 T = TypeVar("T")
 
 TURNS = 64  # transactions that conflicted on the same key queue behind each other
-NEVER_ITS_TURN = "others changed what was read, again and again"
+NEVER_ITS_TURN = "every attempt conflicted with another client's writes"
 
 
 class Transaction(Snapshot):
     """Reads and writes that happen at one instant, or not at all. Get it as `coordinator.transaction()`.
 
-    It is used as a dictionary, within `with` or `async with`, whose end carries it out. Its reads see its own writes.
-    An exception ends it without any effect. One thread uses it at a time.
+    Use it like a dictionary, inside `with` or `async with`. It commits at the end of the block. Its reads see its own
+    writes. An exception ends it without any effect. One thread uses it at a time.
 
     Attributes:
-        made: the version that it made, once it was carried out; 0: it has changed nothing.
+        made: the version that its commit created; 0 if it changed nothing.
     """
 
     _instant: Draft | None
@@ -70,8 +70,8 @@ class Transaction(Snapshot):
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
         """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
-        life = 0 if ex is None and px is None else ttl_ms(ex, px)
-        self._open().put(key_bytes(key), value_bytes(value), life)
+        expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
+        self._open().put(key_bytes(key), value_bytes(value), expires_in_ms)
 
     def delete(self, key: Key) -> None:
         """Delete `key` if it exists."""
@@ -107,7 +107,7 @@ class Transaction(Snapshot):
         return self._instant
 
     def _end(self, kind: object) -> Draft | None:
-        """What is to be carried out."""
+        """End the transaction, and return what must be committed."""
         draft, self._instant = self._instant, None
         return draft if kind is None and draft is not None and draft.writes else None
 
@@ -136,11 +136,11 @@ class Transaction(Snapshot):
 
 
 def judged(draft: Draft, result: ProposalResult) -> int:
-    """The version that a transaction has made.
+    """Return the version that a commit created.
 
     Raises:
         Conflict: it was not carried out, since something that it has read has changed.
-        StoreFull: it was not carried out, since there is no room.
+        StoreFull: it was not carried out, since the store is full.
     """
     assert result.value is not None
     said, number = transaction.decode(result.value)
@@ -164,7 +164,7 @@ class Transactions:
         return Transaction.__new__(Transaction)._bind(self._backend, timeout)
 
     def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
-        """Carry `function` out as a transaction, as often as it takes."""
+        """Run `function` as a transaction, and retry it after conflicts."""
         deadline = deadline_of(timeout)
         turn: threading.Lock | None = None
         try:
@@ -196,7 +196,7 @@ class Transactions:
         return await self._repeat(attempt, timeout_s)
 
     async def write(self, function: Callable[[Draft], T], database: int) -> T:
-        """The same for an adapter, which speaks of keys and values as the store has them."""
+        """The same for an adapter, which uses raw keys and values."""
 
         async def attempt(left_s: float | None) -> T:
             draft = Draft(await self._backend.hold_for_asyncio(left_s, database), database)
@@ -212,12 +212,12 @@ class Transactions:
         return self._backend.date_ms()
 
     def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
-        """The newest state, or without a fence the one that this member has now; None: it must be waited for."""
+        """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
         state = self._backend.hold_now(database, fenced=fenced)
         return None if state is None else Instant(state, database)
 
     async def instant(self, database: int, *, fenced: bool) -> Instant:
-        """The same, waited for."""
+        """The same, but waits if necessary."""
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now

@@ -60,7 +60,7 @@ class LoopInbox:
     ) -> Outcome:
         """Submit and wait for the outcome. At the deadline, raise the error that fits this kind of call."""
         if len(self._pending) >= self._capacity:
-            raise Overloaded("too many calls of this event loop are under way", limit="inbox")
+            raise Overloaded("this event loop has too many calls in progress", limit="inbox")
         tag = next(self._tags)
         future: asyncio.Future[Outcome] = self.loop.create_future()
         claim = calls.post(kind, data, argument, self._inbox, tag)

@@ -42,7 +42,7 @@ logger = logging.getLogger("tenure.engine")
 SECRET_BYTES = 32
 LEAST_CHARACTERS = 32  # long enough that a recorded handshake does not allow guessing the secret
 MOST_FILE_BYTES = 64 << 10
-LOOK_S = 1.0
+POLL_S = 1.0
 REMEDY = "make one with `tenure secret`"
 BYTE_ORDER_MARK = "\ufeff"  # some editors start a file with it
 
@@ -140,7 +140,7 @@ class Credentials:
             for name in (config.secret_file, config.certificate_file, config.key_file, config.authority_file)
             if name is not None
         ]
-        self._stamps = self._look()
+        self._stamps = self._file_stamps()
         self._trouble = ""
         self._told = False
         self.expiries: dict[str, float] = {}  # of certificates, by file, in seconds of Unix time
@@ -163,7 +163,7 @@ class Credentials:
         found = {path: expiry_of(text_of(path)) for path in (certificate, authority) if path is not None}
         self.expiries = {path: expiry for path, expiry in found.items() if expiry is not None}
 
-    def _look(self) -> list[tuple[int, int, int] | None]:
+    def _file_stamps(self) -> list[tuple[int, int, int] | None]:
         found: list[tuple[int, int, int] | None] = []
         for name in self._files:
             try:
@@ -181,14 +181,14 @@ class Credentials:
     def follow(self, core: HostCore, lifecycle: Lifecycle) -> None:
         """Thread body: pass changed credentials to the host until the engine closes."""
         due = False
-        while not lifecycle.rest(LOOK_S):
+        while not lifecycle.rest(POLL_S):
             due = self.renewed() or due
             if due:
                 due = not core.set_credentials(self.members, self.clients)
 
     def renewed(self) -> bool:
         """Reload changed files. Returns whether there are new credentials; bad contents are logged, not raised."""
-        stamps = self._look()
+        stamps = self._file_stamps()
         if stamps == self._stamps:
             return False
         try:

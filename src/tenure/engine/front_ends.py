@@ -1,4 +1,7 @@
-"""Front ends: compiled servers that run on a host's loop. An engine is handed them, and knows no protocol itself."""
+"""Front ends: compiled servers that run on a host's loop.
+
+They are passed to an engine, which knows no protocol itself.
+"""
 
 from __future__ import annotations
 

@@ -167,7 +167,7 @@ class HubInbox:
         from gevent.event import AsyncResult
 
         if len(self._pending) >= self._inbox.capacity:
-            raise Overloaded("too many calls of this hub are under way", limit="inbox")
+            raise Overloaded("this gevent hub has too many calls in progress", limit="inbox")
         tag = next(self._tags)
         result = self._pending[tag] = AsyncResult()
         if len(self._pending) == 1:

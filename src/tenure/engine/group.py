@@ -130,7 +130,7 @@ class GroupEngine:
 
         Raises:
             NotLeader: with `forward=False`, this member does not lead; the error names the leader.
-            Overloaded: too much is under way; nothing was submitted.
+            Overloaded: too many requests are in progress; nothing was submitted.
             ProposalRefused: with `forward=False`, leadership is being handed over; nothing was submitted.
             TooLarge: a command must fit in one message.
             OutcomeUnknown: a leader received it, but the deadline passed, or this member or the leader stopped, before

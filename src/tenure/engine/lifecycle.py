@@ -116,7 +116,7 @@ class Lifecycle:
         if os.getpid() != self._pid:
             raise ForkedProcess(
                 "this process is a fork, and the engine belongs to its parent: open the engine after the fork, "
-                "or reach the parent's by the Redis port that it serves"
+                "use tenure.open(shared=True), or connect to the parent's Redis port"
             )
         if self.closing.is_set():
             raise Closed("the engine is closed")

@@ -308,7 +308,9 @@ class GroupMembership:
     @staticmethod
     def _refusal(code: int) -> TenureError | None:
         if code in (Code.CHANGE_PENDING, Code.ALREADY_JOINT, Code.SIMPLE_IN_JOINT):
-            return ChangeInProgress("another change of the group came first, or is not applied yet: one at a time")
+            return ChangeInProgress(
+                "another membership change came first or is not applied yet: make one change at a time"
+            )
         if code == Code.LEARNER_FIRST:
             return Refused("a new voter must be added as a learner first")
         if code in (Code.NO_VOTERS, Code.JOINT_WITHOUT_VOTERS):

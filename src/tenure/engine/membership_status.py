@@ -234,7 +234,7 @@ COPIED = (
 # What a peer's core answered.
 OBJECTIONS: Mapping[int, str] = {
     Refusal.OTHER_FOUNDERS: (
-        "member {id} has other members in its settings than member {own}: the group is not founded until all have "
+        "member {id} has different members in its settings than member {own}: the group is not founded until all have "
         "the same list"
     ),
     Refusal.HAS_ENTRIES: "member {id} holds the data of an existing group, so no new group is founded",
@@ -357,7 +357,7 @@ class MembershipStatus:
     def refresh(self) -> None:
         """Fetch the host's report, and log new and resolved notices."""
         try:
-            data = self._core.standing(time.monotonic_ns() + ASK_NS)
+            data = self._core.membership_report(time.monotonic_ns() + ASK_NS)
         except TenureError:
             return  # stopped, or busy: it is asked again with the next change
         if not data:

@@ -54,7 +54,7 @@ class Room:
         self._next_s = 0.0
         self._said = False
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Check memory use, at most once every EVERY_S seconds."""
         now = time.monotonic()
         if now < self._next_s:

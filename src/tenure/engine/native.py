@@ -97,7 +97,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             config: the settings; equal on all members, except for machine-specific ones.
             listen: "host:port" where this member listens, as "0.0.0.0:7101"; None: where others reach it.
             redis: "host:port" where Redis clients reach this member, without Python; needs the native key-value store.
-                The other members tell it to clients that look for the leader.
+                The other members report it to clients that look for the leader.
             redis_listen: "host:port" where it listens for them, as "0.0.0.0:6379"; None: where they reach it.
             redis_password: the password that Redis clients must give; None: no password.
             io_threads: how many threads serve Redis clients in addition to the host's own loop; 0: the loop does it.
@@ -247,7 +247,11 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         except StorageError:
             raise
         except Exception as error:
-            what = "snapshot raised" if found is None else f"restore raised, given the snapshot of index {found[0]}:"
+            what = (
+                "snapshot raised"
+                if found is None
+                else f"restore raised an exception for the snapshot at index {found[0]}:"
+            )
             raise refuse("state_machine", f"{what} {type(error).__name__}: {error}") from error
         applied = 0 if found is None else found[0]
         return ApplyPump(edge, self._lifecycle, machine, member=self.member_id, applied=applied, first=first)
@@ -262,7 +266,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     @staticmethod
     def _drain_applying(core: HostCore) -> Callable[[], bool]:
         def drained() -> bool:
-            """Whether a leader has applied its log: a host that stops takes no more answers of a Python machine."""
+            """Whether a leader has applied its whole log.
+
+            A stopping host accepts no more answers from a Python machine.
+            """
             gauges = core.gauges()
             return (
                 ROLES[gauges["role"]] is not State.LEADER
@@ -472,7 +479,7 @@ def following(
             membership_status.refresh()
         elif kind == EVENT_FAILED and code == Code.BEGUN_ANEW:
             group.close_for_good()
-        replacer.look()
+        replacer.check()
 
     return follow
 

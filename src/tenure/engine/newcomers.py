@@ -37,7 +37,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         end_ns = min(end_ns, deadline_ns)
     core.meet(id, address.encode(), end_ns)
     while time.monotonic_ns() < end_ns:
-        data = core.standing(end_ns)
+        data = core.membership_report(end_ns)
         other = None if not data else read_report(data).others.get(id)
         if other is not None and other.other_group:
             raise OtherGroup(

@@ -244,7 +244,7 @@ class Outcomes:
                 return self._not_leader("this member does not belong to the group", leader)
             case Code.OVERLOADED:
                 limit = "uncommitted_bytes" if call is Call.WRITE else "pending_reads"
-                return Overloaded(f"too much is under way: {limit}", limit=limit)
+                return Overloaded(f"too many requests are in progress: {limit}", limit=limit)
             case Code.FULL:
                 return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
             case Code.TRANSFER:

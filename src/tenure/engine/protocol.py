@@ -1,7 +1,7 @@
 """The protocols that an engine implements, and the value types that they use.
 
 An `Engine` replicates commands. `LeaseProvider` is an optional capability, which a coordinator looks for with
-`isinstance`; an engine without it, or with a duration of zero, works all the same: reads then ask a quorum.
+`isinstance`; an engine without it, or with a duration of zero, still works: reads then ask a quorum.
 `LeaseReader` is for engines that keep the lease themselves and offer its check as one compiled call. `Members` is for
 engines whose group can change while it runs.
 

@@ -183,7 +183,7 @@ class Leadership:
             try:
                 fn()
             except Exception:
-                logger.exception("a callback on loss of leadership raised")
+                logger.exception("a callback for the loss of leadership raised an exception")
 
 
 class EventPump(Leadership):
@@ -206,15 +206,15 @@ class EventPump(Leadership):
     def run(self) -> None:
         """The body of the thread."""
         while True:
-            last_look = self._lifecycle.stopped  # read first: everything that was queued before is seen below
-            while (event := self._host.next_event(0 if last_look else slice_end_ns(self._lifecycle))) is not None:
+            last_round = self._lifecycle.stopped  # read first: everything that was queued before is seen below
+            while (event := self._host.next_event(0 if last_round else slice_end_ns(self._lifecycle))) is not None:
                 *what, group = event
                 try:
                     self._groups[group].handle(*what)
                 except Exception:
                     logger.exception("an event could not be handled")
-            self._room.look()
-            if last_look:
+            self._room.check()
+            if last_round:
                 break
         for one in self._groups:  # a forced stop sends no event for the loss of leadership
             one.lose()

@@ -184,7 +184,7 @@ def last_of(group: RecoveredGroup) -> tuple[int, int]:
 def build(
     folder: Path, groups: dict[int, RecoveredGroup], old_cluster: uuid.UUID, member_id: int, address: str
 ) -> None:
-    """Write the new directory below the old one, whole and durable."""
+    """Durably write the complete new directory below the old one."""
     last_index = surveyed(groups, old_cluster, member_id).last_index
     new_cluster = uuid.uuid4()
     built = folder / BUILT

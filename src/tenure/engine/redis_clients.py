@@ -78,7 +78,7 @@ class RedisClients:
             lacking.append("a redis_password")
         check_listen_address(host, insecure=config.insecure, lacking=lacking)
         if password == "":
-            raise refuse("redis_password", "is empty: None stands for no password")
+            raise refuse("redis_password", "is empty: pass None for no password")
         if reason := scripts_lacking():
             logger.warning("member %d refuses the scripts of Redis clients: %s", facts.member_id, reason)
         # A request or a dump is a little larger than the value in it.

@@ -89,9 +89,9 @@ class Replacer:
                 field="id",
             )
         self._asked.add(id)
-        self.look()
+        self.check()
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Start the worker thread if this member leads. Does not wait."""
         if not self._leads() or self._lifecycle.closing.is_set():
             return

@@ -50,7 +50,7 @@ def command_bytes(command: Command) -> int:
 
 
 def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
-    """An error if the target would hang up on one of these commands."""
+    """An error if the target would close the connection because of one of these commands."""
     size, limit = max(max(map(len, command)) for command in commands), target.max_argument_bytes
     return ErrorReply(f"a value of {size} bytes exceeds the target's limit of {limit}") if size > limit else None
 

@@ -86,7 +86,7 @@ class Progress:
 
 
 def finish(progress: Progress, coverage: Coverage, first: int, last: int, chosen: argparse.Namespace) -> None:
-    """Print what was covered, and write it down."""
+    """Print the coverage, and write it to a file if requested."""
     progress.end()
     targets = TARGETS if chosen.command == "long" else None
     rate = coverage.counters["operations"] / progress.seconds

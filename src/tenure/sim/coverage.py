@@ -27,7 +27,7 @@ MARKS: dict[str, str] = {
     "restarts inside a promise": "restarts_in_promise",
     "transfers completed": "transfers_done",
     "transfers aborted": "transfers_aborted",
-    "orders to take over that came late": "late_timeout_now",
+    "late TimeoutNow messages": "late_timeout_now",
     "membership changes": "changes",
     "reads in the last 5 ms of a lease": "late_lease_reads",
     "snapshots taken": "snapshots",
@@ -41,8 +41,8 @@ MARKS: dict[str, str] = {
     "pauses": "pauses",
     "writes tried again": "retries",
     "retried writes that had taken effect": "duplicates_refused",
-    "outcomes that nobody knows": "unknown",
-    "calms after a while without progress": "calms",
+    "unknown outcomes": "unknown",
+    "fault pauses after a stall": "calms",
 }
 TARGETS: dict[str, int] = {
     "operations": 10_000_000,

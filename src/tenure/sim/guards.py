@@ -68,7 +68,7 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
     "H28": Elsewhere(
         "copied directories give two members one identity",
-        "a matter of the handshake between hosts, below the simulated network",
+        "concerns the handshake between hosts, below the simulated network",
         (
             f"{_HOSTILE}test_h28_a_copied_directory_is_refused_while_the_original_lives",
             f"{_HOSTILE}test_h28_a_later_start_supersedes_and_the_earlier_one_stays_out",
@@ -76,12 +76,12 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
     "H30": Elsewhere(
         "a Python callback runs seconds after the engine's check",
-        "a matter of the Python edge of coordinators, which the simulator does not have",
+        "concerns the Python edge of coordinators, which the simulator does not have",
         (f"{_COORDINATOR}test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_late",),
     ),
     "H31": Elsewhere(
         "a forked child reads a copy of the word",
-        "a matter of processes, which the simulator does not have",
+        "concerns processes, which the simulator does not have",
         ("tests/unit/core/test_lease.py::test_h31_a_forked_child_finds_every_lease_closed",),
     ),
     "H33": Elsewhere(
@@ -116,7 +116,7 @@ HAZARDS |= {
     ),
     "S09": Elsewhere(
         "a new kind of effect reaches an old build",
-        "a matter of two builds: what not all members know is not written",
+        "concerns two builds: an effect is written only once all members know it",
         (
             f"{_BUILDS}test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member",
             f"{_VERSIONS}test_a_new_kind_of_change_is_written_when_all_have_known_it_for_long_enough",
@@ -124,7 +124,7 @@ HAZARDS |= {
     ),
     "S10": Elsewhere(
         "a key that was reported as expired comes back",
-        "members judge by clocks of their own only where tests hold them",
+        "needs control over each member's clock, which only the unit tests have",
         (f"{_STORE}test_time.py::test_what_has_ended_stays_ended_in_a_group",),
     ),
     "S12": Elsewhere(
@@ -134,7 +134,7 @@ HAZARDS |= {
     ),
     "S13": Elsewhere(
         "one wrong evaluation stops the members that hold the right data",
-        "nothing here evaluates wrongly: what a member does that differs from its leader is tested over real ones",
+        "nothing evaluates wrongly in the simulator: divergence from the leader is tested with real members",
         ("tests/integration/engine/test_divergence.py::test_a_follower_whose_state_differs_stops_and_says_so",),
     ),
     "S15": Elsewhere(
@@ -156,7 +156,7 @@ HAZARDS |= {
         ("tests/simulation/test_group_time.py::test_s17_no_time_is_lost_that_nobody_counted",),
     ),
     "S18": Elsewhere(
-        "something in the store goes by one machine's wall clock",
+        "something in the store depends on one machine's wall clock",
         "DynamoDB's tables are not part of the simulated store",
         ("tests/unit/dynamodb/test_date.py",),
     ),
@@ -195,7 +195,7 @@ class Row:
 
 
 def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int, str]:
-    """The first run without the guard that finds what the scenario says, and what that is; 0 when none does."""
+    """Return the first seed that fails as expected without the guard, and what it breaks; 0 if none does."""
     for seed in range(1, scenario.seeds + 1):
         report = scenario.play(name, seed, guarded=False, invariants=invariants)
         for found in report.violations:

@@ -2,7 +2,7 @@
 
 A history is the evidence of a test: every client writes down each operation with the clock reading taken before the
 call and the one taken after the answer, all from one clock (of one machine, or of the simulator). The checker of
-`tenure.sim.linearizability` judges it. One line is one operation, an object with these fields:
+`tenure.sim.linearizability` verifies it. One line is one operation, an object with these fields:
 
     client    text or integer: the client's name
     op        "set", "get", "incr", "cas" or "del"
@@ -26,7 +26,8 @@ an integer exactly when it is the shortest decimal form of a signed 64-bit numbe
 from 0. `value`, `out` and `ret_ns` may be left out where null is allowed.
 
 Functions here may be called from any thread; a `HistoryWriter` may be shared. Reading trusts nothing: lines are
-bounded, and whatever is not exactly the above raises `HistoryError` with the line. Nothing here judges a history.
+bounded, and whatever is not exactly the above raises `HistoryError` with the line. This module does not check
+linearizability.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ Value: TypeAlias = Scalar | tuple[Scalar, Scalar]
 MAX_LINE_BYTES = 1 << 20
 MAX_OPERATIONS = 10_000_000
 INCR_ERROR = "error"
-"""What `incr` answers to a value that is no integer."""
+"""What `incr` answers if the value is not an integer."""
 
 INT64_MIN, INT64_MAX = -(1 << 63), (1 << 63) - 1
 FIELDS = frozenset({"client", "op", "key", "value", "out", "call_ns", "ret_ns", "status"})
@@ -113,9 +114,9 @@ def is_value(value: object) -> bool:
 def complaint(operation: Operation) -> str | None:
     """Return why the operation is invalid (see the module's docstring), or None."""
     if not (type(operation.client) is str or is_integer(operation.client)):
-        return "client must be a text or a 64-bit integer"
+        return "client must be a string or a 64-bit integer"
     if type(operation.key) is not str:
-        return "key must be a text"
+        return "key must be a string"
     if not is_integer(operation.call_ns):
         return "call_ns must be a 64-bit integer"
     if operation.ret_ns is not None and not is_integer(operation.ret_ns):
@@ -137,10 +138,10 @@ def complaint_about_meaning(op: str, value: object, out: object, answered: bool)
         if value is not None:
             return "value of get must be null"
         if answered and out is not None and not is_value(out):
-            return "out of get must be a text, a 64-bit integer or null"
+            return "out of get must be a string, a 64-bit integer or null"
     elif op == "set":
         if not is_value(value):
-            return "value of set must be a text or a 64-bit integer"
+            return "value of set must be a string or a 64-bit integer"
         if answered and out is not None and out != "OK":
             return 'out of set must be null or "OK"'
     elif op == "incr":

@@ -68,7 +68,7 @@ def hunt(
     workload: Workload | None = None,
     max_seconds: float = 20.0,
 ) -> Failure | None:
-    """The first seed in which something is found, shrunk within `max_seconds`; None when nothing is."""
+    """Return the first failing seed, shrunk within `max_seconds`, or None if all pass."""
     off = tuple(guards_off)
     for seed in seeds:
         report = Simulation(seed, profile, off, invariants=invariants, workload=workload).run(operations=operations)

@@ -92,7 +92,7 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The verdict on a history, with what it cost and its reasons."""
+    """The result of checking a history, with its cost and its reasons."""
 
     verdict: Verdict
     operations: int

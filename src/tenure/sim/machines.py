@@ -144,7 +144,7 @@ def state_of(value: object, depth: int = 0) -> object:
 
 
 def can_be_asked(method: Any) -> bool:
-    """Whether it is a method that needs no arguments: one that does is for the machine's own use."""
+    """Whether it is a method without required arguments. Other methods are for the machine's own use."""
     try:
         inspect.signature(method).bind()
     except (TypeError, ValueError):
@@ -169,12 +169,12 @@ class Bridge:
         self.failure: BaseException | None = None
         self.machines: dict[int, CheckedMachine] = {}
         self.applied: dict[int, int] = {}
-        self.answers: dict[tuple[int, int], Answered] = {}  # by member and operation: its first
-        self.answered: dict[int, tuple[Answered, int]] = {}  # by operation: the first, and whose
-        self.digests: dict[int, tuple[bytes, int]] = {}  # by index: the first, and whose
-        self.stored: dict[bytes, bytes] = {}  # of a snapshot: the state that it holds
+        self.answers: dict[tuple[int, int], Answered] = {}  # the first answer, by member and operation
+        self.answered: dict[int, tuple[Answered, int]] = {}  # the first answer and its member, by operation
+        self.digests: dict[int, tuple[bytes, int]] = {}  # the first digest and its member, by index
+        self.stored: dict[bytes, bytes] = {}  # the digest of the state, by snapshot
         self.read: dict[int, bytes | None] = {}
-        self.places: dict[int, int] = {}  # by operation: the index that it was applied, or read, at
+        self.places: dict[int, int] = {}  # the index at which it was applied or read, by operation
         sample = CheckedMachine(workload.machine())
         self.dumps = sample.dumps
         self.reads = hasattr(sample.machine, "query")

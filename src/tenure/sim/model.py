@@ -47,11 +47,11 @@ class World:
 
     idea: str
     members: int = 3
-    voters: int = 3  # at the beginning, the first ones; the next `learners` learn, the others are outsiders
+    voters: int = 3  # the initial voters come first, then `learners` learners; the rest are not members
     learners: int = 0
     terms: int = 2
     log: int = 2  # entries after the first, which all members have applied at the start
-    steps: int = 1  # of true time that a lease lasts: 7 units of 8 on a slow clock; a promise is as many times 9
+    steps: int = 1  # time steps that a lease lasts; a step is 7 units on a slow clock and 9 on a fast one
     writes: int = UNLIMITED
     restarts: int = 0
     transfers: int = 0
@@ -62,7 +62,7 @@ class World:
     reader: bool = False  # a call of the fence in its three steps
     bound_unsaved: bool = False  # at first no bound of promises is durable
     unread_clocks: bool = False  # a clock may be unreadable for a moment
-    slow_apply: bool = False  # followers apply at any later time; without it, as soon as they know what is committed
+    slow_apply: bool = False  # followers apply at any later time; otherwise as soon as they learn of a commit
 
 
 @dataclass(frozen=True)
@@ -240,7 +240,7 @@ def explore(
 ) -> Result:
     """Visit every state of `world` without the guards `gaps`, or all up to the nearest violation.
 
-    `judged` limits the invariants (all of INVARIANTS); without `symmetry` members are told apart by name.
+    `judged` selects the invariants (default: all of INVARIANTS); without `symmetry` members are told apart by name.
     With `most_states` the search may end before that: then `exhausted` is false and nothing was shown.
     """
     gaps = tuple(gaps)

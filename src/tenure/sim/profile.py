@@ -53,7 +53,7 @@ class Profile:
 
     members: int = 3
     founding: bool = False  # use the hosts' rules for founding and rejoining instead of etcd/raft's
-    first_start_max_ns: int = 0  # they are started one by one within that time
+    first_start_max_ns: int = 0  # members start one by one within this time
     spares: int = 0  # processes outside of the configuration, to be added
     joint_percent: int = 50  # changes of the membership by way of a joint configuration
     least_voters: int = 1
@@ -83,7 +83,7 @@ class Profile:
     hold_ppm: int = 0  # messages that arrive up to `hold_max_ns` later
     hold_max_ns: int = 3 * S
     hold_vote_percent: int = 0  # votes that arrive late, when the election may be over
-    hold_timeout_now_percent: int = 0  # orders to take over that arrive late, often after the transfer was given up
+    hold_timeout_now_percent: int = 0  # late TimeoutNow messages, which often arrive after the transfer was aborted
 
     # disk and state machine
     sync_min_ns: int = 100 * US
@@ -95,14 +95,14 @@ class Profile:
     snapshot_trailing: int = 40  # entries kept behind a snapshot
     snapshot_transfer_min_ns: int = 1 * MS  # of its file to a member that lags
     snapshot_transfer_max_ns: int = 300 * MS
-    snapshot_patience_ns: int = 1500 * MS  # without progress a sender begins anew
+    snapshot_patience_ns: int = 1500 * MS  # a sender restarts the transfer after this long without progress
     apply_min_ns: int = 0
     apply_max_ns: int = 100 * US
     pass_max_ns: int = 0  # how long a loop pass may last before its output leaves
 
     # clients
     client_delay_max_ns: int = 100 * US
-    client_timeout_ns: int = 800 * MS  # drawn anew for each operation, at least a quarter of it
+    client_timeout_ns: int = 800 * MS  # each operation draws its timeout between a quarter of this and this
     think_max_ns: int = 10 * MS
     writer_think_max_ns: int = 10 * MS  # of the clients that also write
     refused_wait_ns: int = 20 * MS  # how long a refused client waits
@@ -142,28 +142,28 @@ class Profile:
     wipe_every_ns: int = 0  # a voter loses its disk, while one can be spared; drawn only with `founding`
     copy_every_ns: int = 0  # never drawn: a scenario says when a directory is copied,
     put_back_every_ns: int = 0  # and when its member is started again on the copy
-    replace_every_ns: int = 0  # an operator looks for a voter that lost its disk, and puts a spare in its place
+    replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # of a pause, and of a clock that cannot be read
     pause_max_ns: int = 2 * S
     down_min_ns: int = 20 * MS
     down_max_ns: int = 2 * S
-    leader_bias_percent: int = 50  # faults that seek out the leader; negative: that avoid it
+    leader_bias_percent: int = 50  # faults that target the leader; negative: faults that avoid it
     one_way_percent: int = 40  # partitions that block one direction only
     isolate_percent: int = 60  # partitions that cut a member off; the others cut one link
-    pause_isolates_percent: int = 0  # pauses that begin with waiting messages and go on with a cut network
+    pause_isolates_percent: int = 0  # pauses that start with messages waiting and end with the network cut
     freeze_isolates: bool = False  # a member whose clock stops is cut off from the others for as long
-    transfer_cut_percent: int = 0  # transfers whose target becomes unreachable while they are on
+    transfer_cut_percent: int = 0  # transfers whose target becomes unreachable meanwhile
     clock_jump_max_ns: int = 0  # what the rates must leave of their bound: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate
-    clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump as far as it likes
+    clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump by any amount
     late_extension_max_ns: int = 1 * S
     calm_after_ns: int = 20 * S  # faults pause after this long without a successful operation; 0 = never
     liveness_ns: int = 30 * S  # during such a pause, an operation must succeed this soon after the last fault
     write_liveness_ns: int = 0  # the same bound for writes; 0 = none
     store: bool = False  # run the real store and its evaluation instead of registers
-    observers: bool = False  # and there are watchers and lock holders, too
-    began_ns: int = 0  # what wall clocks said when the world began, since 1970
+    observers: bool = False  # add watchers and lock holders
+    began_ns: int = 0  # the wall clocks' Unix time at the start
     wall_step_every_ns: int = 0  # with a store: how often each wall clock is set to another instant; 0: never
     wall_step_max_ns: int = 0
 

@@ -1,7 +1,7 @@
 """One simulation scenario per hazard, designed to fail when that hazard's guard is missing.
 
 A scenario is named after its hazard and made for the guard against it. Protections that would hide the guard's absence
-are off in its world. They are not guards of the lease but habits of Raft that happen to help: check-quorum makes
+are off in its world. They are not guards of the lease, but features of Raft that happen to help: check-quorum makes
 followers refuse votes while they hear a leader (stickiness), pre-vote keeps a cut-off member from campaigning. Lease
 safety rests on neither. `partners` would name guards that have to go together with it; none of these needs one.
 """
@@ -37,7 +37,7 @@ class Scenario:
     """A hazard, and a world in which the lack of its guard shows within `seeds` runs.
 
     `breaks` names the invariants of which one must fail without the guard; where `history` is true, the clients'
-    history alone must then be unexplainable too, and without any `breaks` that is all there is to see. A guard that
+    history alone must then be unexplainable too, and without any `breaks` that is the only symptom. A guard that
     is a setting rather than a piece of code is left out by `without`, the world that lacks the setting. `faults`,
     where given, are played instead of drawn ones.
     """

@@ -3,7 +3,7 @@
 A `Schedule` is a run that can be played again, whole or in part: `Simulation(..., record=True).run(...).schedule`, then
 `Simulation.replay`. What is not in it (how long a sync or a message takes) follows from the seed, decision by decision,
 so that leaving one thing out does not change the others. Faults can also be written by hand: `Simulation(...,
-faults=[...])` plays exactly those while the clients are drawn as ever.
+faults=[...])` plays exactly those while the clients are drawn as usual.
 
 Members count from 1, times are true time in nanoseconds from the beginning of the world, at `START_NS`.
 """

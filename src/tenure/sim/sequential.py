@@ -1,10 +1,10 @@
 """A linearizability checker for any user-supplied sequential model.
 
-`tenure.sim.linearizability` judges registers, in compiled code. Here the model is the user's: a start, and a step from
+`tenure.sim.linearizability` checks registers, in compiled code. Here the model is the user's: a start, and a step from
 a state and a request to the next state and the answer. The search is that of Wing and Gong with Lowe's memory of states
 that were seen: extend an order by any operation that was called before the first open one returned, if the model
-agrees. Where the order of the log is known, its next operation is tried first, so that a history that can be explained
-is explained at once; what can be explained at all does not depend on it.
+agrees. Where the order of the log is known, its next operation is tried first, so that a linearizable history is
+verified quickly. The result does not depend on that order.
 
 A client that sends several requests before it reads the answers (a pipeline) still expects them to take effect in its
 order, although their times say nothing of it. That is what `turn` is for.
@@ -40,7 +40,7 @@ class SequentialModel(Protocol):
 class Asked:
     """One operation. If `ret_ns` is None, its outcome is unknown and `answer` is ignored.
 
-    `place` is where it stands in the order to try first. `turn`, where it is given, is the number of the request among
+    `place` is its position in the order to try first. `turn`, where it is given, is the number of the request among
     those of its client: nothing takes effect before an answered request of the same client that has a lower one. So a
     read never shows the effect of a later request of its own connection.
     """
@@ -56,7 +56,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """No order explains `operation`: the best one explains so many others, and then the model says something else."""
+    """No order explains `operation`. The best order explains some others, and then the model gives another answer."""
 
     operation: Asked
     expected: bytes | None
@@ -104,7 +104,7 @@ class Search:
         self.earlier = self.earlier_requests()
 
     def earlier_requests(self) -> list[int]:
-        """For each operation the last answered one that its client sent before it; their number where there is none."""
+        """For each operation, the last answered one that its client sent before it, or the operation count if none."""
         size = len(self.operations)
         earlier = [size] * size
         last: dict[int, int] = {}

@@ -66,7 +66,7 @@ def signature(report: SimulationReport) -> str:
 
 
 def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
-    """The classic: a sublist that still fails, of which no single part can be left out. `parts` itself must fail."""
+    """Delta debugging: return a failing sublist from which no part can be removed. `parts` itself must fail."""
     kept = list(parts)
     if kept and fails([]):
         return []
@@ -133,7 +133,7 @@ class Shrinking:
             def fails(parts: list[Fault | Call | Fate], name: str = name) -> bool:
                 return self.attempt(dataclasses.replace(self.smallest, **{name: tuple(parts)}))  # type: ignore[arg-type]
 
-            # An attempt that fails may end earlier, so that what is left is judged anew each time.
+            # A failing attempt may end earlier, so the remaining decisions are collected again each time.
             minimize(getattr(self.smallest, name), fails)
 
     def ordinary(self) -> None:
@@ -167,7 +167,7 @@ class Shrinking:
             member -= 1
 
     def plain_faults(self) -> None:
-        """Nothing survives a crash, and the machine is not booted anew."""
+        """Simplify crashes: no unsynced data survives, and the machine is not rebooted."""
         for number in range(len(self.smallest.faults)):
             for changes in ({"value": 0}, {"reading_ns": 0, "rate_ppm": 0}):
                 faults = self.smallest.faults

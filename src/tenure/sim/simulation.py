@@ -5,8 +5,8 @@
 
 With a `workload` the members run the user's own state machine, not the built-in registers (`tenure.sim.machines`).
 
-`run` plays the world in compiled code without the GIL, checks the invariants after every event, and has the history
-judged by the checker of linearizability. One thread at a time may use a Simulation; any number may run side by side.
+`run` plays the world in compiled code without the GIL, checks the invariants after every event, and passes the history
+to the linearizability checker. One thread at a time may use a Simulation; any number may run side by side.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ GUARDS: dict[str, int] = {
     "H33": 33,
     "H34": 34,
     "H35": 35,
-    # of a store whose leader decides
+    # guards of leader-side evaluation
     "S01": 41,
     "S04": 44,
     "S05": 45,
@@ -177,7 +177,7 @@ class Simulation:
     """One world. The same seed, profile and guards give the same run.
 
     `guards_off` names guards of the lease's contract to leave out ("H12"): only the proof build of the core can do
-    that. `invariants=False` leaves the judgement to the clients' history alone; the run itself is the same, except that
+    that. `invariants=False` checks only the clients' history; the run itself is the same, except that
     it does not end at the first violation of an invariant. `trace=True` keeps the last thousands of events, readable.
     """
 

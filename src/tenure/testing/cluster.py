@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster"]
 
 ATTEMPTS = 5  # another process may take a free port before a member binds it
-LOOK_S = 0.005
+POLL_S = 0.005
 STAND_AGAIN_S = 0.1
 
 
@@ -111,7 +111,7 @@ class Cluster:
                 for group in waiting:
                     group._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + round(STAND_AGAIN_S * 1e9))
                 stand_at = now + STAND_AGAIN_S
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         self.wait_for_leader()
 
     def start(self, id: int) -> NativeEngine:
@@ -155,7 +155,7 @@ class Cluster:
                     return id
             if time.monotonic() > until:
                 raise Timeout("no member leads")
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
     @property
     def leader(self) -> Store:

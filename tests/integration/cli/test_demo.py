@@ -67,7 +67,7 @@ def test_in_a_terminal_it_draws_a_picture():
     with subprocess.Popen([*TENURE, "demo", "--seconds", "4"], stdout=slave, stderr=slave, env=environment()) as demo:
         os.close(slave)
         drawn = b""
-        with contextlib.suppress(OSError):  # nobody has the other end any more
+        with contextlib.suppress(OSError):  # the other end is closed
             while part := os.read(master, 65536):
                 drawn += part
     os.close(master)
@@ -107,7 +107,7 @@ def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
         os.kill(victim, signal.SIGKILL)
         output, _ = demo.communicate(timeout=60)
     assert demo.returncode == 1
-    assert "ended by itself" in output
+    assert "exited unexpectedly" in output
     assert not members_of(tmp_path)
 
 

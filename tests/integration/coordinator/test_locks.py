@@ -23,7 +23,7 @@ from tenure.testing import Cluster
 
 pytestmark = pytest.mark.timeout(120)
 
-TTL_S = 60.0  # a lock that is left behind is one that nobody gets in time
+TTL_S = 60.0  # a lock that is left behind would make the next client time out
 SOON_S = 20.0
 
 
@@ -78,7 +78,7 @@ def test_a_holder_stops_before_any_clock_of_the_group_may_say_that_its_time_is_o
         ahead[0] = TTL_S * 0.78
         assert lock.lost.is_set()
         ahead[0] = 0.0
-        assert lock.lost.is_set()  # who was told so once may have stopped already
+        assert lock.lost.is_set()  # a holder that was told so once may have stopped already
 
 
 def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
@@ -215,7 +215,7 @@ def test_a_lock_is_given_back_after_the_end_of_its_client(cluster):
 
 
 def test_giving_a_lock_back_ends_the_waiting_of_the_same_holder(cluster):
-    """Its request may stand in a queue that has not heard yet that its connection has ended."""
+    """Its request may be in a queue that has not heard yet that its connection has ended."""
     where = dialled("address", cluster.leader.engine.redis_address)
     waiter, other = (Connection(where, None, None, SOON_S) for _ in range(2))
     with (
@@ -263,7 +263,7 @@ def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
 
 
 def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster):
-    """Its member does that, since nobody else is left: the leader may hear of the end after it has granted the lock."""
+    """Its member does that, since the client is gone: the leader may hear of the end after it has granted the lock."""
     where = dialled("address", follower(cluster))
     with tenure.connect(follower(cluster)) as store:
         for number in range(12):

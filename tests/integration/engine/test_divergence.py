@@ -30,7 +30,7 @@ def different_machine():
     """A machine in which something is there that the log does not know."""
     store = StoreByHand()
     store.lead(1, 0)
-    store.unit()
+    store.begin_atomic_write()
     store.string(0, b"stray", b"bit")
     entry = store.entry()
     store.logged(0)
@@ -70,7 +70,7 @@ def test_equal_members_are_compared_and_left_alone(cluster):
     begin = [compared(engine) for engine in followers]
     end = time.monotonic() + 3
     first = 0
-    while time.monotonic() < end:  # while writes go on
+    while time.monotonic() < end:  # while writes continue
         write(leader, 200, first=first)
         first += 200
     under_load = [compared(engine) for engine in followers]
@@ -102,7 +102,7 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     assert (record.event, record.member, record.cause) == ("failed", odd, "state_diverged")
     assert f"{caught.value.leader_hash:016x}" in record.message
 
-    # The others go on.
+    # The others continue.
     write(leader, 10, first=10)
     assert leader.state is State.LEADER
     assert sum(one.state is State.FAILED for one in cluster.engines.values()) == 1

@@ -66,7 +66,7 @@ def test_who_sends_too_much_and_takes_nothing_is_closed(tmp_path: Path, io_threa
             senders = [threading.Thread(target=send, args=(wire,)) for wire in (stuck, slow)]
             for sender in senders:
                 sender.start()
-            for _ in range(100):  # who takes a little now and then stays
+            for _ in range(100):  # a client that reads a little now and then stays connected
                 assert len(bytes(slow.reply())) == 500_000  # type: ignore[arg-type]
                 time.sleep(0.08)
             for _ in range(30_000):
@@ -106,7 +106,7 @@ def test_resetstat_begins_the_counts_anew(one: Member) -> None:
         assert found["total_commands_processed"] <= 2
         client.get("a")
         assert client.info("stats")["keyspace_hits"] == 1
-        assert one.counts()["commands"] > before  # what is watched from outside goes on
+        assert one.counts()["commands"] > before  # what is watched from outside continues
 
 
 def test_the_list_of_clients_is_filtered(one: Member) -> None:

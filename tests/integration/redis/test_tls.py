@@ -188,7 +188,7 @@ def test_secrets_and_certificates_change_while_the_group_runs(secure: SecureClus
         secure.write_secret(*secrets)
         wait_until(is_served_with_the_new_one)
         wait_until(lambda: connected.set("during", "2"))
-    assert connected.get("before") == b"1"  # who is connected stays so
+    assert connected.get("before") == b"1"  # connected clients stay connected
     assert secure.leader().status().term == term
     stranger = secure.engines[1]
     assert stranger.state is not State.FAILED

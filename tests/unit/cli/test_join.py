@@ -1,4 +1,4 @@
-"""Joining a cluster: what an invitation holds, whom it refuses, and the steps of a host that joins."""
+"""Joining a cluster: what an invitation holds, which hosts it refuses, and the steps of a host that joins."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_own_settings_win(cluster, tmp_path):
     settings, _ = newcomer(tmp_path, cluster.admin, table=table, overrides={"election_timeout_s": "2"})
     assert (settings.config.snapshot_every, settings.config.election_timeout_s, settings.config.tick_s) == (7, 2, 0.02)
     assert settings.members[2] == MemberAddresses("127.0.0.1:7102", "127.0.0.1:7302", admin="127.0.0.1:7202")
-    assert 9 not in settings.members  # who belongs to the cluster, the cluster knows
+    assert 9 not in settings.members  # the cluster knows its own members
 
 
 def test_a_name_that_does_not_make_the_identity_gives_way_to_it(cluster, tmp_path):
@@ -182,7 +182,7 @@ def test_a_damaged_former_invitation_is_named(cluster, tmp_path, content):
 
 def test_a_member_without_a_roster_does_not_invite(cluster, tmp_path):
     (cluster.settings.directory / "members").unlink()
-    with pytest.raises(Refused, match="began with"):
+    with pytest.raises(Refused, match="initial configuration"):
         newcomer(tmp_path, cluster.admin)
 
 
@@ -287,7 +287,7 @@ def test_a_change_whose_outcome_was_lost_but_that_happened(cluster, joins):
 
 
 def test_two_hosts_that_join_at_once_under_one_id(cluster, joins):
-    """The second one asked for its invitation before the first was added, so nobody has refused it yet."""
+    """The second one asked for its invitation before the first was added, so no member has refused it yet."""
 
     class NotAddedYet(Newcomer):
         def configuration(self):

@@ -104,7 +104,7 @@ def test_a_flipped_bit_below_what_was_synced(folder, which):
 
 
 def test_a_batch_whose_records_make_no_sense(folder):
-    """The checksums hold: somebody forged it, or a bug did."""
+    """The checksums are valid: the log was forged, or a bug wrote it."""
     path = segments(folder)[-1]
     content = bytearray(path.read_bytes())
     begin = 128
@@ -122,7 +122,7 @@ def test_a_lost_segment(folder):
     segments(folder)[1].unlink()
     code, report = verify(folder)
     assert code == 3
-    assert "not a whole directory" in report["damage"][0]["what"]
+    assert "not a complete tenure data directory" in report["damage"][0]["what"]
 
 
 def test_a_damaged_snapshot_is_named_and_the_log_judged_by_the_other(folder):
@@ -137,7 +137,7 @@ def test_a_damaged_snapshot_is_named_and_the_log_judged_by_the_other(folder):
     oldest.write_bytes(b"")
     code, report = verify(folder)
     assert code == 3
-    assert "no sound snapshot joins the log of group 3" in report["damage"][-1]["what"]
+    assert "no intact snapshot connects to the log of group 3" in report["damage"][-1]["what"]
 
 
 def test_what_was_never_finished_is_named(folder):

@@ -353,7 +353,7 @@ def test_the_leader_does_the_upkeep(table, monkeypatch):
 def test_a_large_table_is_counted_behind_the_clients_back(table):
     for number in range(2100):
         table.put(p=str(number))
-    assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # so many at least
+    assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # at least this many
     upkeep = Upkeep(table.space)
     while table.run(upkeep.round()):
         pass

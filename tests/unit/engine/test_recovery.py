@@ -55,7 +55,7 @@ def check_new(folder: Path, made) -> None:
     """The directory is the new cluster's, whole."""
     group = contents(folder, made.cluster_id)
     assert group.hard[:4] == HARD  # the promise bound among them
-    assert group.hard.group_nonce != 0  # nobody of the old group is ever taken for one of this
+    assert group.hard.group_nonce != 0  # no member of the old group is ever mistaken for one of this group
     assert (group.snapshot.index, group.snapshot.term, group.snapshot.voters) == (5, 6, (2,))
     assert [(e.term, e.index, e.data, e.kind) for e in group.entries] == [
         (6, 6, b"six", 0), (6, 7, b"", 0), (7, 8, b"", 0), (7, 9, b"nine", 0), (7, 10, b"ten", 0),
@@ -221,7 +221,7 @@ def test_a_crash_at_any_step_leaves_a_directory_that_is_one_or_the_other_or_refu
                 break
         found = identity_of(directory)
         if found is None:
-            # nobody opens it, under neither identity, and what was confirmed once needs no other word
+            # it cannot be opened under either identity, and needs no second confirmation
             for cluster in (OLD, uuid.uuid4()):
                 with pytest.raises(StorageError):
                     WriteAheadLog(directory, cluster.bytes, 2)

@@ -1,4 +1,4 @@
-"""Strangers, liars and impostors: each is turned away for a reason that is counted, and nobody else notices."""
+"""Strangers, liars and impostors: each is turned away for a reason that is counted, and no other peer notices."""
 
 from __future__ import annotations
 
@@ -222,7 +222,7 @@ def test_a_welcome_is_judged_like_a_hello(changes: dict, code: str) -> None:
     pump_until(lambda: one.totals()["refused"] == {code: 1}, one)
     assert not one.statistics(2)["connected"]
     assert one.statistics(2)["refused_handshakes"] == 1
-    raw.accept_hello(one)  # it goes on trying
+    raw.accept_hello(one)  # it keeps trying
 
 
 def test_hosts_of_different_clusters_refuse_each_other() -> None:
@@ -266,7 +266,7 @@ def test_h28_a_later_start_supersedes_and_the_earlier_one_stays_out() -> None:
     # at the old address answers the earlier start, which is refused from this side too
     pump_until(lambda: one.totals()["refused"]["stale"] >= 2, one, earlier, later)
     assert not one.statistics(2)["connected"]
-    one.set_peer_places(2, ("127.0.0.1", later.port))
+    one.set_peer_destinations(2, ("127.0.0.1", later.port))
     pump_until(lambda: connected(one, later), one, later)
 
 

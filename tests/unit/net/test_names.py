@@ -1,4 +1,4 @@
-"""Peers that are known by name: looked up at every dial, by a thread that nobody waits for."""
+"""Peers that are known by name: looked up at every dial, by a thread that the loop never waits for."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_a_peer_is_looked_for_at_all_its_places() -> None:
     one, two = endpoint(1), endpoint(2)
     nobody = endpoint(3)
     one.add_peer(2, "127.0.0.1", nobody.port)
-    one.set_peer_places(2, ("127.0.0.1", nobody.port), ("127.0.0.1", 1), ("127.0.0.1", two.port))
+    one.set_peer_destinations(2, ("127.0.0.1", nobody.port), ("127.0.0.1", 1), ("127.0.0.1", two.port))
     two.add_peer(1, "127.0.0.1", one.port)
     pump_until(lambda: connected(one, two), one, two, nobody)
     assert one.whereabouts(2)["met"] == ("127.0.0.1", two.port)
@@ -66,7 +66,7 @@ def test_a_connection_that_stands_outlives_a_wrong_address() -> None:
     one.add_peer(2, "127.0.0.1", two.port)
     two.add_peer(1, "127.0.0.1", one.port)
     pump_until(lambda: connected(one, two), one, two)
-    one.set_peer_places(2, ("127.0.0.1", 1))
+    one.set_peer_destinations(2, ("127.0.0.1", 1))
     pump_for(0.1, one, two)
     assert one.statistics(2)["connected"]
     assert one.statistics(2)["reconnects"] == 0

@@ -1,4 +1,4 @@
-"""Peers under TLS: what travels is neither read nor changed on its way, and nobody joins who was not invited."""
+"""Peers under TLS: messages cannot be read or changed in transit, and no host joins without credentials."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def sharing(*secrets: tuple[bytes, bytes]) -> SecureContext:
 
 
 class Wire:
-    """Stands between a dialler and `target`: keeps what passes, and may change it."""
+    """A proxy between a dialler and `target` that records the traffic and may change it."""
 
     def __init__(self, target: Endpoint, change: Callable[[bytes], bytes] = lambda data: data) -> None:
         self.change = change
@@ -105,7 +105,7 @@ def test_messages_of_any_size_arrive() -> None:
 
 
 def test_who_sends_much_is_read_bit_by_bit() -> None:
-    """What OpenSSL took ahead is no reason to go on: the other peers have their turn."""
+    """What OpenSSL took ahead is no reason to keep reading: the other peers have their turn."""
     one, other = (endpoint(id, tls=sharing(FIRST)) for id in (1, 2))
     mesh(one, other)
     payloads = [os.urandom(15_000) for _ in range(100)]
@@ -247,7 +247,7 @@ def test_files_that_are_no_certificates_are_named(tmp_path) -> None:
     one, two = ours.issue("one"), ours.issue("two")
     rubbish = tmp_path / "rubbish"
     rubbish.write_text("no certificate")
-    with pytest.raises(CredentialsError, match="rubbish holds no certificate"):
+    with pytest.raises(CredentialsError, match="rubbish contains no usable certificate"):
         server_context(str(rubbish), one.key)
     with pytest.raises(CredentialsError, match="rubbish holds no key"):
         server_context(one.certificate, str(rubbish))
@@ -261,7 +261,7 @@ def test_files_that_are_no_certificates_are_named(tmp_path) -> None:
 
 
 def client_hello() -> bytes:
-    """What a stranger who speaks TLS well says first."""
+    """The first message of an unknown host that speaks valid TLS."""
     context = ssl.create_default_context()
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
@@ -300,7 +300,7 @@ def test_a_handshake_that_does_not_go_on_is_ended(part: int) -> None:
 
 
 def test_an_impostor_with_a_certificate_is_not_taken_for_a_member(tmp_path) -> None:
-    """A member that wants the secret proved talks to nobody who proves something else."""
+    """A member that requires the secret talks to no host that proves something else."""
     own = Authority(tmp_path).issue()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(own.certificate, own.key)

@@ -89,7 +89,7 @@ def test_what_cannot_be_dialled_is_no_place(place: tuple[str, int]) -> None:
         one.add_peer(2, *place)
     one.add_peer(2, "127.0.0.1", 1)
     with pytest.raises(OSError, match="Invalid argument"):
-        one.set_peer_places(2, place)
+        one.set_peer_destinations(2, place)
     assert one.whereabouts(2)["places"] == [("127.0.0.1", 1, None)]
 
 
@@ -322,12 +322,12 @@ def test_a_peer_that_moved_is_dialled_at_its_new_address() -> None:
     one, two, elsewhere = endpoint(1), endpoint(2, start_counter=1), endpoint(2, start_counter=2)
     mesh(one, two)
     elsewhere.add_peer(1, "127.0.0.1", one.port)
-    one.set_peer_places(2, ("127.0.0.1", elsewhere.port))
+    one.set_peer_destinations(2, ("127.0.0.1", elsewhere.port))
     pump_until(lambda: connected(one, elsewhere), one, elsewhere)
     one.send(heartbeat(1, 2))
     pump_until(elsewhere.received, one, elsewhere)
     with pytest.raises(OSError, match="No such file"):
-        one.set_peer_places(3, ("127.0.0.1", 1))
+        one.set_peer_destinations(3, ("127.0.0.1", 1))
 
 
 def test_a_removed_peer_is_a_stranger() -> None:

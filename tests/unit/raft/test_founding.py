@@ -149,7 +149,7 @@ def test_nothing_is_founded_beside_data() -> None:
     room.start(1)  # the longer list was given to it as well
     room.tick(50)
     assert room.leaders == [1]
-    assert room.nodes[1].configuration.voters == (1,)  # who founded, not what the settings say now
+    assert room.nodes[1].configuration.voters == (1,)  # the founders, not what the settings say now
     assert room.logs[1][:2] == kept
     assert [room.nodes[id].last_index for id in (2, 3)] == [0, 0]
 
@@ -157,7 +157,7 @@ def test_nothing_is_founded_beside_data() -> None:
 def test_a_founder_that_voted_and_crashed_before_the_first_entry_still_votes() -> None:
     room = Room(*ALL)
     room.nodes[1].tick(NOW + TICK)
-    for _ in range(40):  # until everybody has voted, and no further
+    for _ in range(40):  # until all members have voted, and no further
         if all(room.hard.get(id, HardState()).founders for id in (2, 3)):
             break
         for id, node in room.nodes.items():
@@ -224,7 +224,7 @@ def test_a_voter_that_lost_its_disk_takes_no_part_and_says_so() -> None:
     assert room.nodes[1].refusal(3) == "LostDisk"
     room.absent = {1}
     room.tick(300)
-    assert room.leaders == []  # 1 gave up, and nobody was elected with the help of who forgot its promise
+    assert room.leaders == []  # 1 gave up, and no member was elected with the vote of the one that forgot its promise
     assert lost.vote == 0
 
 
@@ -268,7 +268,7 @@ def test_who_is_to_vote_learns_first() -> None:
     room.start(2, voters=())
     leader.propose_conf_change([Change("l", 2)], room.now)
     room.tick(3)
-    assert room.nodes[2].configuration.voters == (1,)  # the log says who founded
+    assert room.nodes[2].configuration.voters == (1,)  # the log names the founders
     leader.propose_conf_change([Change("v", 2)], room.now)
     room.tick(3)
     assert room.nodes[2].configuration.voters == (1, 2)

@@ -193,7 +193,7 @@ def test_a_restarted_member_waits_out_the_longest_promise_of_its_past(promise_ns
     node.campaign(LATER - 1)
     assert node.role == "StateFollower"
     assert not granted(node, LATER - 1)
-    assert not granted(node, LATER - 1, from_=2)  # nobody is known to be the holder
+    assert not granted(node, LATER - 1, from_=2)  # the holder is unknown
     assert granted(node, LATER)
 
 

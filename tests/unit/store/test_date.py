@@ -26,7 +26,7 @@ class Group:
         return decode(self.host.propose(encode(words), at_ms))
 
     def wall_clocks_say(self, ahead_ms: int, *, from_s: int = 0, to_s: int = 61) -> None:
-        """For so long, once a second, as a leader looks at them."""
+        """Report the wall clocks once a second for this long, as a leader does."""
         for second in range(from_s, to_s):
             at_ms = NOW_MS + second * 1000
             self.host.follow_date(at_ms, at_ms + ahead_ms)
@@ -78,7 +78,7 @@ def test_ttls_do_not_notice_that_the_date_moves() -> None:
 
 @pytest.mark.parametrize("ahead_ms", [HOUR_MS, -HOUR_MS])
 def test_clients_give_and_get_dates(ahead_ms: int) -> None:
-    """What was given comes back, and a key ends when the date says so."""
+    """What was given comes back, and a key expires at its date."""
     group = Group()
     group.wall_clocks_say(ahead_ms)
     at_ms = NOW_MS + 61_000
@@ -105,7 +105,7 @@ def test_clients_give_and_get_dates(ahead_ms: int) -> None:
 def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: int) -> None:
     leader, follower, newcomer = StoreByHand(), StoreByHand(), StoreByHand()
     leader.lead(1, 0)
-    leader.unit(NOW_MS)
+    leader.begin_atomic_write(NOW_MS)
     leader.string(0, b"k", b"v")
     leader.date(offset_ms)
     entry = leader.entry()
@@ -124,7 +124,7 @@ def test_a_member_of_an_older_build_comes_to_the_same_hash() -> None:
     """Without an offset the state is hashed as it always was."""
     store = StoreByHand()
     store.lead(1, 0)
-    store.unit(NOW_MS)
+    store.begin_atomic_write(NOW_MS)
     store.string(0, b"k", b"v")
     entry = store.entry()
     store.logged(1)

@@ -1,4 +1,4 @@
-"""Dumps beside changes: what is loaded is the state at the cut, whatever happened to it meanwhile."""
+"""Dumps during changes: what is loaded is the state at the cut, whatever happened to it meanwhile."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Member:
 
     def change(self, units: int) -> None:
         for _ in range(units):
-            self.store.unit()
+            self.store.begin_atomic_write()
             self.model.change(self.store)
         self.commit()
 
@@ -69,7 +69,7 @@ def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
     member = Member(random.Random(2))
     store = member.store
     for number in range(20_000):
-        store.unit()
+        store.begin_atomic_write()
         store.string(0, b"%d" % number, b"old%d" % number)
     member.commit()
     wanted, dump, pieces = store.digest, store.dump(4096), []
@@ -78,7 +78,7 @@ def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
     number = 0
     while reader.is_alive() or number < 1000:
         number += 1
-        store.unit()
+        store.begin_atomic_write()
         store.drop(0, b"%d" % (number * 7))
         store.string(0, b"%d" % (number * 13 % 30_000), b"new" * (number % 50))
         member.commit()
@@ -111,7 +111,7 @@ def test_pieces_may_be_cut_anywhere_and_a_copy_goes_on_as_the_original():
     copy = loaded(whole[at : at + 7] for at in range(0, len(whole), 7))
     assert copy.version == member.store.version
     for _ in range(20):
-        member.store.unit()
+        member.store.begin_atomic_write()
         member.model.change(member.store)
         entry = member.store.entry()
         if entry is not None:

@@ -1,4 +1,4 @@
-"""Locks over a group of one: who holds a name, for how long, and with which token."""
+"""Locks over a group of one: which holder has a name, for how long, and with which token."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_a_request_that_is_repeated_gets_the_answer_of_the_first_time(group):
 
 
 def test_what_is_no_request_changes_nothing(group):
-    with pytest.raises(ValueError, match="bytes at most"):
+    with pytest.raises(ValueError, match="has at most"):
         encode(TAKE, b"x" * 2000, 1)
     whole = encode(TAKE, b"nightly", 1, 1000)
     for damaged in (*(whole[:end] for end in range(1, len(whole))), whole + b"\0", whole[:1] + b"\x09" + whole[2:]):

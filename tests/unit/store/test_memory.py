@@ -43,9 +43,9 @@ def commit(store: StoreByHand, index: int) -> None:
 
 
 def fill(store: StoreByHand, keys: int) -> None:
-    """One unit and one entry for a thousand."""
+    """One atomic write and one entry for a thousand."""
     for begin in range(0, keys, 1000):
-        store.unit()
+        store.begin_atomic_write()
         for number in range(begin, begin + 1000):
             store.string(0, b"key:%012d" % (number * 7919 % keys), b"v" * 64)
         commit(store, begin // 1000 + 1)
@@ -63,12 +63,12 @@ def test_a_key_takes_few_bytes_besides_its_own(store):
 def test_filling_and_flushing_again_and_again_takes_no_more(store):
     found = []
     for turn in range(40):
-        store.unit()
+        store.begin_atomic_write()
         for number in range(400):
             store.string(0, b"%d" % number, b"v" * 100)
         store.element(0, b"set", 3, b"%d" % turn)
         commit(store, 2 * turn + 1)
-        store.unit()
+        store.begin_atomic_write()
         store.flush(0)
         commit(store, 2 * turn + 2)
         while store.tidy():
@@ -94,12 +94,12 @@ def test_adopting_one_state_after_the_other_takes_no_more_than_one(store):
 @pytest.mark.figures
 def test_a_large_value_that_changes_often_takes_no_new_memory_each_time(store):
     """The machine has to clear memory that it hands out, which takes longer than everything else that a change does."""
-    store.unit()
+    store.begin_atomic_write()
     store.string(0, b"large", bytes(16 << 20))
     commit(store, 1)
     before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
     for index in range(2, 22):
-        store.unit()
+        store.begin_atomic_write()
         store.splice(0, b"large", index, 1, b"x")
         commit(store, index)
         store.tidy()
@@ -112,7 +112,7 @@ def test_large_values_do_not_touch_each_other(store, seed):
     dice, model, empty = random.Random(seed), {}, store.bytes_in_use
     for index in range(1, 150):
         key, size = b"%d" % dice.randrange(8), dice.choice([1000, 100_000, 900_000, 1 << 20, 3 << 20])
-        store.unit()
+        store.begin_atomic_write()
         if dice.random() < 0.3:
             store.drop(0, key)
             model.pop(key, None)
@@ -125,7 +125,7 @@ def test_large_values_do_not_touch_each_other(store, seed):
             store.tidy()
         if index % 10 == 0:
             assert {key: store.live(0, key) for key in model} == model
-    store.unit()
+    store.begin_atomic_write()
     store.flush(0)
     commit(store, 1000)
     while store.tidy():
@@ -190,7 +190,7 @@ def resident_kib() -> int:
 
 
 def churn(host: HostByHand, source: random.Random, first: int) -> None:
-    """Values of all sizes, counters, lives that end, deletions, collections that grow and shrink."""
+    """Values of all sizes, counters, TTLs that expire, deletions, collections that grow and shrink."""
     bytes_, draw = bytes(512), source.random
     for number in range(first, first + ENTRIES):
         key, kind, now_ms = b"key:%d" % int(draw() * KEYS), draw(), 1_000_000_000_000 + number

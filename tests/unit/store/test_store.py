@@ -30,7 +30,7 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
         for _ in range(dice.randrange(6)):
             undoable = dice.random() < 0.3
             before = model.copy()
-            leader.unit(step * 1000, undoable=undoable)
+            leader.begin_atomic_write(step * 1000, undoable=undoable)
             for _ in range(dice.randrange(1, 4)):
                 model.change(leader)
             if undoable and dice.random() < 0.6:
@@ -83,18 +83,18 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
 
 
 def test_a_kind_of_effect_is_written_once_all_members_know_it():
-    """Fails when a member of an older build would meet one that it does not know, or when nobody ever writes it."""
+    """Fails when a member of an older build would meet one that it does not know, or when it is never written."""
     sizes = []
     for known in (0, 13, 14):
         leader, follower = StoreByHand(), StoreByHand()
         leader.lead(1, 0)
         leader.agree(known)
-        leader.unit()
+        leader.begin_atomic_write()
         for number in range(20):
             leader.element(0, b"a key of thirty bytes or more", HASH, b"field %d" % number, b"value")
         leader.element(1, b"a key of thirty bytes or more", HASH, b"field", b"in another database")
         leader.element(0, b"another key", HASH, b"field", b"value")
-        leader.unit()
+        leader.begin_atomic_write()
         leader.element(0, b"another key", HASH, b"field", b"of another unit")
         entry = leader.entry()
         sizes.append(len(entry))

@@ -1,4 +1,4 @@
-"""S10: once somebody was told that a key has ended nobody is shown it again, whatever clocks and leaders do."""
+"""S10: once a client was told that a key has expired, no client sees it again, whatever clocks and leaders do."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ class Answer:
 
 
 class Group:
-    """Members over one log. The leader decides as a host lets it; commits, elections and clocks are up to chance.
+    """Members over one log. The leader decides as a host lets it; commits, elections and clocks are random.
 
-    Each value is written once. `gone`: those of which somebody was told that they are there no more.
+    Each value is written once. `gone`: those that a client was told are gone.
     """
 
     KEYS = (b"a", b"b")
@@ -59,7 +59,7 @@ class Group:
         self.elect()
 
     def elect(self) -> None:
-        """What is not committed is lost, or not; who waits for it learns nothing."""
+        """An uncommitted write may or may not be lost. Its caller learns nothing."""
         del self.log[self.dice.randrange(self.committed, len(self.log) + 1) :]
         self.committed = len(self.log)
         self.waiting.clear()
@@ -84,9 +84,9 @@ class Group:
         return {value for entry in self.log[:index] for name, value in entry.written if name == key}
 
     def evaluate(self, key: bytes, *, write: bool) -> Answer:
-        """Look at a key, and maybe write it: what SET with GET does."""
+        """Read a key, and maybe write it, as SET with GET does."""
         store, value, written = self.leader.store, b"", []
-        store.unit(self.leader.clock_ms)
+        store.begin_atomic_write(self.leader.clock_ms)
         found = store.live(0, key)
         assert found not in self.gone, "a request has found what had ended"
         if write:
@@ -103,7 +103,7 @@ class Group:
         return self.waiting[-1]
 
     def read(self) -> None:
-        """Beside the loop, on any member, after a fence."""
+        """Read outside the loop, on any member, after a fence."""
         member, key = self.dice.choice([self.leader, *self.members]), self.dice.choice(self.KEYS)
         self.apply(member)
         value = member.machine.get(key, True)

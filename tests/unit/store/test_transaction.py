@@ -123,7 +123,7 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
     source = StoreByHand()
     source.lead(1, 0)
     for number in range(100):
-        source.unit()
+        source.begin_atomic_write()
         source.string(0, b"%03d" % (number * 37 % 100), b"")
     entry = source.entry()
     source.logged(1)

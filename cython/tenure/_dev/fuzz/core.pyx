@@ -1,7 +1,7 @@
-"""Target `core`: one member of a group of three voters and a learner, whose peers say whatever the codec lets through.
+"""Target `core`: one member of a group of three voters and a learner, whose peers send anything that the codec accepts.
 
 The bytes are a program of messages, ticks, requests and acknowledgements of writes. The fields of a message are given relative
-to what the member has, so that few bytes reach deep; a mask says which of them are not what an honest peer would say.
+to what the member has, so that few bytes reach deep; a mask says which of them are not what an honest peer would send.
 
 A peer that breaks the protocol may make the member fail (ERR_INVARIANT), never more than that. As long as it has not failed:
 
@@ -55,7 +55,7 @@ cdef struct Member:
 # ---- messages
 
 cdef uint64_t around(uint64_t value, uint8_t byte) noexcept nogil:
-    """A little below or above, or somewhere else altogether."""
+    """A number slightly below or above, or a completely different one."""
     if byte == 255:
         return UINT64_MAX
     if byte == 254:
@@ -115,7 +115,7 @@ cdef bint fill_entries(Message* m, Cursor* cursor) noexcept nogil:
 
 
 cdef void fill_origin(const Raft* r, Message* message, uint8_t shape) noexcept nogil:
-    """Whose group it is, and what its sender remembers: mostly right."""
+    """Fill in the sender's group and remembered acknowledgement. They are usually correct."""
     message.nonce = NONCE + (1 if shape & 7 == 0 else 0)
     message.to_voter = shape & 8
     message.refusal = shape >> 4 & 7 if message.reject and shape >> 4 & 7 <= REFUSED_BEHIND else 0
@@ -168,7 +168,7 @@ cdef const char* judge_sent(const Vec[Message]* messages) noexcept nogil:
     cdef char* encoded
     cdef char* again
     cdef Message decoded
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     for i in range(messages.size):
         if messages.data[i].from_ != SELF or messages.data[i].to == SELF or messages.data[i].to == 0:
             return b"a message leaves under a wrong name, or for the member itself"
@@ -179,16 +179,16 @@ cdef const char* judge_sent(const Vec[Message]* messages) noexcept nogil:
         again = encoded + size
         message_encode(&messages.data[i], PROTOCOL_VERSION_MAX, encoded)
         if message_decode(encoded, size, PROTOCOL_VERSION_MAX, &decoded) != CODEC_OK:
-            verdict = b"a message that leaves does not decode"
+            violation = b"a message that leaves does not decode"
         else:
             if message_bytes(&decoded, PROTOCOL_VERSION_MAX) == size:
                 message_encode(&decoded, PROTOCOL_VERSION_MAX, again)
             if message_bytes(&decoded, PROTOCOL_VERSION_MAX) != size or memcmp(encoded, again, size) != 0:
-                verdict = b"a message that leaves decodes to another"
+                violation = b"a message that leaves decodes to another"
             message_release(&decoded)
         free(encoded)
-        if verdict != NULL:
-            return verdict
+        if violation != NULL:
+            return violation
     return NULL
 
 
@@ -196,46 +196,46 @@ cdef const char* judge_sent(const Vec[Message]* messages) noexcept nogil:
 
 cdef const char* take_ready(Member* m, uint64_t* accepted) noexcept nogil:
     cdef Ready ready
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef size_t i
     memset(&ready, 0, sizeof(ready))
     if raft_ready(m.raft, &ready) != OK:
         ready_release(&ready)
         return NULL
     if ready.number <= m.ready_number:
-        verdict = b"the numbers of Readys do not rise"
+        violation = b"the numbers of Readys do not rise"
     m.ready_number = ready.number
     if ready.hard.term < m.hard.term or ready.hard.commit < m.hard.commit:
-        verdict = b"a durable term or commit falls"
+        violation = b"a durable term or commit falls"
     elif ready.hard.term == m.hard.term and m.hard.vote != 0 and ready.hard.vote != m.hard.vote:
-        verdict = b"a vote is changed within its term"
+        violation = b"a vote is changed within its term"
     m.hard = ready.hard
     if ready.snapshot != NULL:
         m.written = m.handed = ready.snapshot.index
     for i in range(ready.entries.size):
         if ready.entries.data[i].index > m.written + 1 or (
                 i > 0 and ready.entries.data[i].index != ready.entries.data[i - 1].index + 1):
-            verdict = b"entries are handed to storage with a gap"
+            violation = b"entries are handed to storage with a gap"
         m.written = ready.entries.data[i].index
     for i in range(ready.committed.size):
         if ready.committed.data[i].index != m.handed + 1:
-            verdict = b"entries are handed to the state machine with a gap, or twice"
+            violation = b"entries are handed to the state machine with a gap, or twice"
         m.handed = ready.committed.data[i].index
         if is_change(&ready.committed.data[i]):
             raft_apply_conf_change(m.raft, &ready.committed.data[i], m.now_ns)   # what it cannot read fails the member
     if ready.hard.commit > m.written:
-        verdict = b"more is committed than was ever written"
+        violation = b"more is committed than was ever written"
     accepted[0] += ready.committed.size
-    if verdict == NULL:
-        verdict = judge_sent(&ready.messages)
-    if verdict == NULL:
-        verdict = judge_sent(&ready.after_append)
+    if violation == NULL:
+        violation = judge_sent(&ready.messages)
+    if violation == NULL:
+        violation = judge_sent(&ready.after_append)
     ready_release(&ready)
-    return verdict
+    return violation
 
 
 cdef void ask(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
-    """Something that the host asks of the member; a refusal is as good as any answer."""
+    """Make a request as the host would. A refusal is a valid result."""
     cdef Raft* r = m.raft
     cdef Blob* payload
     cdef uint64_t first
@@ -343,11 +343,11 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
 
 cdef const char* run(Member* m, Cursor* cursor, uint64_t* accepted) noexcept nogil:
     cdef Message message
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint8_t step
     cdef uint64_t term
     cdef int steps = 0
-    while verdict == NULL and left(cursor) and steps < MAX_STEPS:
+    while violation == NULL and left(cursor) and steps < MAX_STEPS:
         steps += 1
         term = m.raft.term
         step = take8(cursor)
@@ -364,27 +364,27 @@ cdef const char* run(Member* m, Cursor* cursor, uint64_t* accepted) noexcept nog
             raft_applied(m.raft, m.raft.log.applying, m.now_ns)
         elif step % 16 < 14:
             if raft_has_ready(m.raft):
-                verdict = take_ready(m, accepted)
+                violation = take_ready(m, accepted)
         else:
             ask(m, (step >> 4) % 11, cursor)
-        if verdict == NULL:
-            verdict = judge_state(m, term)
-    if verdict != NULL and verdict[0] == 0:
-        return NULL             # it has failed, and that is all
-    return verdict
+        if violation == NULL:
+            violation = judge_state(m, term)
+    if violation != NULL and violation[0] == 0:
+        return NULL             # the member has failed, which is allowed
+    return violation
 
 
 cdef const char* fuzz_core(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
     cdef Member m
     cdef Cursor cursor
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint8_t shape
     memset(&m, 0, sizeof(m))
     cursor.at = data
     cursor.end = data + size
     shape = take8(&cursor)
     if begin(&m, shape, take8(&cursor)):
-        verdict = run(&m, &cursor, accepted)
+        violation = run(&m, &cursor, accepted)
     raft_free(m.raft)
     lease_release(m.lease)
-    return verdict
+    return violation

@@ -2,9 +2,10 @@
 
 A target is a function of bytes. It feeds them to decoders, parsers or recovery and checks what must hold whatever the bytes
 are; its answer is null, or the invariant that did not hold. It gives back all memory that it took. `accepted` counts what the
-code under test took for good (frames, requests, entries, ...), so that a test can tell a deep run from a refusal at the door.
+code under test accepted (frames, requests, entries, ...), so that a test can tell a deep run from an immediate refusal.
 
-A resealer makes mutated bytes plausible again where checksums would stop them all at the door; it answers the new size.
+A resealer repairs the checksums of mutated bytes, which would otherwise all be rejected at once. It returns the new
+size.
 """
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t

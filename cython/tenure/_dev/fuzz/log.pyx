@@ -74,7 +74,7 @@ cdef const char* fuzz_log(const char* data, size_t size, uint64_t* accepted) noe
     cdef Directory directory
     cdef StorageError error
     cdef Wal* wal
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint64_t digest
     cdef size_t i
     memory_begin(&folder)
@@ -83,21 +83,21 @@ cdef const char* fuzz_log(const char* data, size_t size, uint64_t* accepted) noe
         memory_enter(&folder)
         wal = wal_open(&directory, SEGMENT_BYTES, True, &error)
         if wal == NULL:
-            verdict = judge_refusal(&folder, 0, &error)
+            violation = judge_refusal(&folder, 0, &error)
         else:
             for i in range(wal.recovered.size):
                 accepted[0] += 1 + wal.recovered.data[i].entries.size
             digest = digest_recovered(wal)
             wal_close(wal)
-            verdict = judge_going_on(&folder, &directory, digest)
+            violation = judge_going_on(&folder, &directory, digest)
         memory_leave()
     memory_release(&folder)
-    return verdict
+    return violation
 
 
 cdef void reseal_segment(
         char* segment, size_t size, uint32_t* random, uint64_t* number) noexcept nogil:
-    """Makes headers, chain and checksums of one segment right, batch by batch, and leaves a little of it wrong now and then."""
+    """Repairs the headers, chain and checksums of one segment, batch by batch, and occasionally leaves an error."""
     cdef SegmentHeader header
     cdef BatchHeader batch
     cdef size_t at = sizeof(SegmentHeader), body
@@ -216,7 +216,7 @@ cdef Blob* payload_of(uint8_t fill, uint32_t size) noexcept nogil:
 
 
 cdef const char* write_entries(History* h, Wal* wal, uint32_t at, Cursor* cursor) noexcept nogil:
-    """A few entries, behind the last one or over some of them."""
+    """Write a few entries, after the last one or over existing ones."""
     cdef ModelGroup* group = &h.groups[at]
     cdef Vec[Entry] added
     cdef Entry entry
@@ -224,7 +224,7 @@ cdef const char* write_entries(History* h, Wal* wal, uint32_t at, Cursor* cursor
     cdef uint32_t count = 1 + (shape & 3), i, size
     cdef uint64_t back = (shape >> 2) & 7
     cdef uint64_t first = last_of(group) + 1 - min(back, <uint64_t> group.entries.size)
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     memset(&added, 0, sizeof(added))
     memset(&entry, 0, sizeof(entry))
     entry.term = max(term_of(group, first - 1), group.snapshot.term if group.has_snapshot else <uint64_t> 1) + (step & 3)
@@ -239,16 +239,16 @@ cdef const char* write_entries(History* h, Wal* wal, uint32_t at, Cursor* cursor
             h.enough = False
             break
     if h.enough and wal_add(wal, at, NULL, added.data, added.size) != STORAGE_OK:
-        verdict = b"a log refuses entries that follow it"
+        violation = b"a log refuses entries that follow it"
     drop(group, <size_t> (first - base_of(group) - 1), <size_t> (last_of(group) + 1 - first))
     for i in range(<uint32_t> added.size):
         h.enough = h.enough and entries_push(&group.entries, &added.data[i])
     entries_release(&added)
-    return verdict
+    return violation
 
 
 cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* cursor) noexcept nogil:
-    """Of what the log has, or of another history that goes further; now and then an old one, which counts for nothing."""
+    """Write a snapshot of the log's own history or of a longer one. Occasionally an old one, which has no effect."""
     cdef ModelGroup* group = &h.groups[at]
     cdef Snapshot snapshot
     cdef uint8_t shape = take8(cursor)
@@ -306,7 +306,7 @@ cdef const char* flush(History* h, Wal* wal) noexcept nogil:
 cdef const char* write_history(History* h, Directory* directory, Cursor* cursor, uint64_t* accepted) noexcept nogil:
     cdef StorageError error
     cdef HardState hard
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint8_t step
     cdef uint32_t at
     cdef int steps = 0
@@ -314,7 +314,7 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
     if wal == NULL:
         return b"a new log cannot be begun"
     keep_image(h)
-    while verdict == NULL and h.enough and left(cursor) and steps < MAX_STEPS:
+    while violation == NULL and h.enough and left(cursor) and steps < MAX_STEPS:
         step = take8(cursor)
         at = (step >> 4) % GROUPS
         steps += 1
@@ -330,19 +330,19 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
             hard.word_index = hard.commit & 7
             memcpy(&h.groups[at].hard, &hard, sizeof(hard))
             if wal_add(wal, at, &hard, NULL, 0) != STORAGE_OK:
-                verdict = b"a log refuses a hard state"
+                violation = b"a log refuses a hard state"
         elif step & 15 < 10:
-            verdict = write_entries(h, wal, at, cursor)
+            violation = write_entries(h, wal, at, cursor)
         elif step & 15 < 12:
-            verdict = write_snapshot(h, wal, at, cursor)
+            violation = write_snapshot(h, wal, at, cursor)
         else:
-            verdict = flush(h, wal)
-        if verdict == NULL and wal.batch.size > FILE_LIMIT_BYTES // 4:
-            verdict = flush(h, wal)     # before it is larger than a file may be
-    if verdict == NULL and h.enough:
-        verdict = flush(h, wal)
+            violation = flush(h, wal)
+        if violation == NULL and wal.batch.size > FILE_LIMIT_BYTES // 4:
+            violation = flush(h, wal)     # before it is larger than a file may be
+    if violation == NULL and h.enough:
+        violation = flush(h, wal)
     wal_close(wal)
-    return verdict
+    return violation
 
 
 cdef uint64_t scaled(uint16_t value, uint64_t size) noexcept nogil:
@@ -379,7 +379,7 @@ cdef void tear(History* h, uint8_t sectors) noexcept nogil:
 
 
 cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
-    """One thing that happens to the files. Six bytes say which."""
+    """Damage the files in one way, chosen by six input bytes."""
     cdef uint8_t kind = take8(cursor), which = take8(cursor)
     cdef uint16_t where = take16(cursor), value = take16(cursor)
     cdef size_t count = memory_count(&h.folder)
@@ -388,7 +388,7 @@ cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
     cdef MemoryFolder* image
     cdef uint64_t at, size
     if kind % 8 >= 6:
-        # what was done after the write was done because it was durable: then this is no loss of power
+        # later operations relied on the write being durable, so this would not be a power loss
         torn_only[0] = torn_only[0] and h.folder.last.change == h.folder.changes
         tear(h, <uint8_t> value)
         return
@@ -460,7 +460,7 @@ cdef const char* fuzz_history(const char* data, size_t size, uint64_t* accepted)
     cdef History h
     cdef Directory directory
     cdef Cursor cursor, damages
-    cdef const char* verdict
+    cdef const char* violation
     cdef int count, i, _i
     cdef bint torn_only = True
     memset(&h, 0, sizeof(h))
@@ -478,12 +478,12 @@ cdef const char* fuzz_history(const char* data, size_t size, uint64_t* accepted)
         h.keeps_images = h.keeps_images or <uint8_t> damages.at[6 * i] % 8 == 4
     h.enough = h.states.push(model_digest(&h))
     memory_enter(&h.folder)
-    verdict = write_history(&h, &directory, &cursor, accepted)
-    if h.enough and verdict == NULL:
+    violation = write_history(&h, &directory, &cursor, accepted)
+    if h.enough and violation == NULL:
         for _i in range(count):
             damage(&h, &damages, &torn_only)
         if h.enough:
-            verdict = judge_history(&h, &directory, count == 0, torn_only)
+            violation = judge_history(&h, &directory, count == 0, torn_only)
     memory_leave()
     release(&h)
-    return verdict
+    return violation

@@ -22,7 +22,7 @@ cdef struct MemoryWrite:
     uint64_t offset
     uint64_t size
     uint64_t change                 # which of the folder's changes it was
-    Vec[char] before                # what stood there, as far as the file reached
+    Vec[char] before                # the previous contents, up to the end of the file
 
 cdef struct MemoryFolder:
     # Zeroed, and then memory_begin.

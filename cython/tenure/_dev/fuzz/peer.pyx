@@ -1,8 +1,8 @@
 """Targets: what one host reads from another.
 
 `frame`      a stream of frames, taken apart as the transport does, with every payload decoded by its type. A frame is the only
-             encoding of what it says; what is not yet whole is never taken for whole nor for broken in another way
-             than in the end.
+             encoding of what it says; an incomplete frame is never reported as complete, or with a different error than
+             the complete one.
 `message`    one message. What decodes encodes to the same bytes again, and cost at most about twice its size in memory.
 `handshake`  two hosts' hellos and a refusal: each decodes to what it was, both sides judge versions alike, and of two processes
              with one identity at most one is let in.
@@ -53,7 +53,7 @@ cdef const char* judge_message(const Message* message, const char* data, size_t 
     cdef char* encoded
     cdef size_t i
     cdef uint64_t memory = 0
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef bint has_freshness = message.instance != 0 or message.fresh_ns != 0 or message.fresh_index != 0
     cdef uint32_t more_bytes = MORE_FIELDS_BYTES + FRESHNESS_BYTES * has_freshness
     cdef bint of_this_build = version < 2 or wire_get32(data + FIRST_FIELDS_BYTES) == more_bytes
@@ -64,37 +64,37 @@ cdef const char* judge_message(const Message* message, const char* data, size_t 
     if encoded == NULL:
         return NULL
     if message_encode(message, version, encoded) != encoded + measured:
-        verdict = b"a message is encoded in another number of bytes than was measured"
+        violation = b"a message is encoded in another number of bytes than was measured"
     elif of_this_build and memcmp(encoded, data, size) != 0:
-        verdict = b"a decoded message encodes to other bytes"
+        violation = b"a decoded message encodes to other bytes"
     free(encoded)
     for i in range(message.entries.size):
         memory += entry_bytes(&message.entries.data[i])
     if memory > size or message.entries.capacity > max(message.entries.size, <size_t> 8):
-        verdict = b"a message holds more than came with it"
+        violation = b"a message holds more than came with it"
     if message.snapshot != NULL:
         c = &message.snapshot.configuration
         if (
                 max(max(c.voters_count, c.outgoing_count), max(c.learners_count, c.learners_next_count)) > MAX_MEMBERS
                 or not sorted_ids(c.voters, c.voters_count) or not sorted_ids(c.outgoing, c.outgoing_count)
                 or not sorted_ids(c.learners, c.learners_count) or not sorted_ids(c.learners_next, c.learners_next_count)):
-            verdict = b"a decoded configuration is not in order"
-    return verdict
+            violation = b"a decoded configuration is not in order"
+    return violation
 
 
 cdef const char* fuzz_message(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
     """As a message of every version that this build speaks."""
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint16_t version
     for version in range(<uint16_t>PROTOCOL_VERSION_MIN, <uint16_t>(PROTOCOL_VERSION_MAX + 1)):
-        if verdict == NULL:
-            verdict = fuzz_version(data, size, version, accepted)
-    return verdict
+        if violation == NULL:
+            violation = fuzz_version(data, size, version, accepted)
+    return violation
 
 
 cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, uint64_t* accepted) noexcept nogil:
     cdef Message message
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef char* copy = exact_copy(data, size)
     cdef CodecResult result
     if copy == NULL:
@@ -102,14 +102,14 @@ cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, u
     result = message_decode(copy, size, version, &message)
     if result == CODEC_OK:
         accepted[0] += 1
-        verdict = judge_message(&message, copy, size, version)
+        violation = judge_message(&message, copy, size, version)
         message_release(&message)
     elif result == CODEC_NO_MEMORY:
-        verdict = b"decoding a small message asked for too much memory"
+        violation = b"decoding a small message asked for too much memory"
     elif message.entries.data != NULL or message.snapshot != NULL:
-        verdict = b"a message that was refused still owns something"
+        violation = b"a message that was refused still owns something"
     free(copy)
-    return verdict
+    return violation
 
 
 # ---- handshake
@@ -170,7 +170,7 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
     cdef Cursor cursor
     cdef Hello one, other
     cdef bint first = False, second = False
-    cdef const char* verdict
+    cdef const char* violation
     cdef char* copy
     cdef size_t cut, count
     cursor.at = data
@@ -180,19 +180,19 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
     copy = exact_copy(cursor.at, count)
     if copy == NULL:
         return NULL
-    verdict = judge_hello(copy, count, &one, &first)
+    violation = judge_hello(copy, count, &one, &first)
     free(copy)
     cursor.at += count
     count = min(left(&cursor), <size_t> HELLO_BYTES)
-    if verdict == NULL:
-        verdict = judge_hello(cursor.at, count, &other, &second)
+    if violation == NULL:
+        violation = judge_hello(cursor.at, count, &other, &second)
     cursor.at += count
-    if verdict == NULL and first and second:
+    if violation == NULL and first and second:
         accepted[0] += 1
-        verdict = judge_pair(&one, &other)
-    if verdict == NULL:
-        verdict = judge_refused(cursor.at, left(&cursor))
-    return verdict
+        violation = judge_pair(&one, &other)
+    if violation == NULL:
+        violation = judge_refused(cursor.at, left(&cursor))
+    return violation
 
 
 # ---- frames
@@ -200,18 +200,18 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
 cdef const char* judge_payload(const Frame* frame, uint64_t* accepted) noexcept nogil:
     cdef Hello hello
     cdef bint good = False
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     if frame.type == FRAME_MESSAGE:
         return fuzz_message(frame.payload, frame.payload_bytes, accepted)
     if frame.type == FRAME_HELLO or frame.type == FRAME_WELCOME:
-        verdict = judge_hello(frame.payload, frame.payload_bytes, &hello, &good)
+        violation = judge_hello(frame.payload, frame.payload_bytes, &hello, &good)
     elif frame.type == FRAME_REFUSED:
-        verdict = judge_refused(frame.payload, frame.payload_bytes)
-    return verdict
+        violation = judge_refused(frame.payload, frame.payload_bytes)
+    return violation
 
 
 cdef const char* judge_prefix(const char* data, size_t size, FrameResult whole, uint64_t bytes) noexcept nogil:
-    """What a shorter piece of the same stream says may not contradict what `whole` says of all of it."""
+    """The result for a prefix of the stream must not contradict `whole`, the result for all of it."""
     cdef char* copy = exact_copy(data, size)
     cdef Frame frame
     cdef FrameResult result
@@ -253,32 +253,32 @@ cdef const char* fuzz_frame(const char* data, size_t size, uint64_t* accepted) n
     cdef Frame frame
     cdef FrameResult result
     cdef char* copy = exact_copy(data, size)
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef size_t at = 0, k
     if copy == NULL:
         return NULL
-    while verdict == NULL:
+    while violation == NULL:
         result = frame_parse(copy + at, size - at, MAX_FRAME_BYTES, &frame)
         for k in range(min(size - at, <size_t> PREFIXES) + 1):
-            if verdict == NULL:
-                verdict = judge_prefix(copy + at, k, result, frame.bytes)
-        if verdict == NULL and frame.bytes != 0 and frame.bytes <= size - at:
-            verdict = judge_prefix(copy + at, frame.bytes - 1, result, frame.bytes)
-            if verdict == NULL:
-                verdict = judge_prefix(copy + at, frame.bytes, result, frame.bytes)
-        if result != FRAME_WHOLE or verdict != NULL:
+            if violation == NULL:
+                violation = judge_prefix(copy + at, k, result, frame.bytes)
+        if violation == NULL and frame.bytes != 0 and frame.bytes <= size - at:
+            violation = judge_prefix(copy + at, frame.bytes - 1, result, frame.bytes)
+            if violation == NULL:
+                violation = judge_prefix(copy + at, frame.bytes, result, frame.bytes)
+        if result != FRAME_WHOLE or violation != NULL:
             break
-        verdict = judge_frame(copy + at, size - at, &frame)
-        if verdict == NULL:
+        violation = judge_frame(copy + at, size - at, &frame)
+        if violation == NULL:
             accepted[0] += 1
-            verdict = judge_payload(&frame, accepted)
+            violation = judge_payload(&frame, accepted)
         at += frame.bytes
     free(copy)
-    return verdict
+    return violation
 
 
 cdef size_t reseal_frames(char* data, size_t size, size_t limit, uint32_t seed) noexcept nogil:
-    """Seals one frame after the other, where lengths are nonsense with what is left; now and then leaves one broken."""
+    """Seals each frame, and replaces invalid lengths with the remaining size. Occasionally leaves a frame broken."""
     cdef size_t at = 0
     cdef uint32_t payload_bytes
     while size - at >= FRAME_HEADER_BYTES:

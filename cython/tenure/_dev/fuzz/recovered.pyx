@@ -10,7 +10,7 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport (
     STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError,
 )
-from tenure._storage.groups cimport GroupLog, groups_find
+from tenure._storage.group_logs cimport GroupLog, groups_find
 from tenure._storage.wal cimport RecoveredGroup, Wal, wal_add, wal_close, wal_flush, wal_open, wal_recovered
 
 cdef enum:
@@ -112,7 +112,7 @@ cdef const char* judge_refusal(MemoryFolder* folder, uint64_t changes_before, co
 
 
 cdef bint entries_follow(const RecoveredGroup* found) noexcept nogil:
-    """A group's entries stand behind its snapshot without a gap."""
+    """Whether a group's entries follow its snapshot without a gap."""
     cdef uint64_t next_index = found.snapshot.index + 1 if found.has_snapshot else 1
     cdef size_t i
     for i in range(found.entries.size):
@@ -157,7 +157,7 @@ cdef const char* judge_appended(Wal* wal, uint32_t group, uint64_t index) noexce
 cdef const char* judge_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
     cdef StorageError error
     cdef Wal* wal
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint32_t group = 0
     cdef uint64_t index = 0
     cdef size_t i
@@ -167,26 +167,26 @@ cdef const char* judge_going_on(MemoryFolder* folder, Directory* directory, uint
             return NULL
         return b"what one recovery found whole and repaired, the next one refuses"
     if digest_recovered(wal) != digest:
-        verdict = b"two recoveries, one after the other, find different states"
+        violation = b"two recoveries, one after the other, find different states"
     elif wal.torn_offset != 0:
-        verdict = b"a torn tail was cut, and is there again"
+        violation = b"a torn tail was cut, and is there again"
     for i in range(wal.recovered.size):
-        if verdict == NULL and not entries_follow(wal_recovered(wal, i)):
-            verdict = b"recovered entries leave a gap"
-    if verdict == NULL:
-        verdict = append_one(wal, &group, &index)
+        if violation == NULL and not entries_follow(wal_recovered(wal, i)):
+            violation = b"recovered entries leave a gap"
+    if violation == NULL:
+        violation = append_one(wal, &group, &index)
     wal_close(wal)
     if folder.failed:
         return NULL
-    if verdict != NULL:
-        return verdict
+    if violation != NULL:
+        return violation
     wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
         if folder.failed:
             return NULL
         return b"a log that was recovered and written to cannot be opened again"
-    verdict = judge_appended(wal, group, index)
+    violation = judge_appended(wal, group, index)
     wal_close(wal)
-    if verdict == NULL and folder.open_handles != 0:
-        verdict = b"a log that was closed has left a file open"
-    return verdict
+    if violation == NULL and folder.open_handles != 0:
+        violation = b"a log that was closed has left a file open"
+    return violation

@@ -27,7 +27,7 @@ from tenure._store.store cimport (
 from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
 
 cdef enum:
-    BYTE_BY_BYTE = 512          # no longer input comes in single bytes
+    BYTE_BY_BYTE = 512          # longer input is not fed byte by byte
     DIGITS = 20
 
 # How a stream ended and what came before, as one number each.
@@ -65,7 +65,7 @@ cdef const char* judge_number(const char* text, size_t size) noexcept nogil:
 cdef const char* take_request(RespParser* p, const char* data, size_t size, Outcome* outcome, Vec[char]* again) noexcept nogil:
     cdef size_t i, behind = 0
     cdef RespArgument* argument
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     if p.at == 0 or p.at > size:
         return b"a request takes nothing, or more than there is"
     outcome.requests += 1
@@ -80,9 +80,9 @@ cdef const char* take_request(RespParser* p, const char* data, size_t size, Outc
         outcome.digest = digest_bytes(outcome.digest, data + argument.offset, argument.size)
         if again != NULL:
             reply_bulk(again, data + argument.offset, argument.size)
-            if verdict == NULL:
-                verdict = judge_number(data + argument.offset, argument.size)
-    return verdict
+            if violation == NULL:
+                violation = judge_number(data + argument.offset, argument.size)
+    return violation
 
 
 cdef const char* run_parser(
@@ -91,7 +91,7 @@ cdef const char* run_parser(
     """Feed the input in pieces: 0 all at once, 1 byte by byte, any other number is the seed of their lengths."""
     cdef RespParser p
     cdef Vec[char] kept
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef char* copy
     cdef size_t fed = 0, piece, wanted = 0, count
     cdef uint32_t random = pieces
@@ -100,7 +100,7 @@ cdef const char* run_parser(
     memset(&kept, 0, sizeof(kept))
     memset(outcome, 0, sizeof(Outcome))
     resp_next(&p)
-    while verdict == NULL and state == RESP_MORE and fed < size:
+    while violation == NULL and state == RESP_MORE and fed < size:
         piece = size - fed if pieces == 0 else 1 if pieces == 1 else 1 + next_random(&random) % 24
         piece = min(piece, size - fed)
         if not kept.reserve(kept.size + piece):
@@ -108,7 +108,7 @@ cdef const char* run_parser(
         memcpy(kept.data + kept.size, data + fed, piece)
         kept.size += piece
         fed += piece
-        while verdict == NULL:
+        while violation == NULL:
             count = kept.size
             copy = exact_copy(kept.data, count)
             if copy == NULL:
@@ -116,17 +116,17 @@ cdef const char* run_parser(
             state = resp_parse(&p, copy, count, limits, authenticated)
             if state == RESP_REQUEST:
                 if wanted > piece:
-                    verdict = b"a request is whole though the parser asked for more"
+                    violation = b"a request is whole though the parser asked for more"
                 else:
-                    verdict = take_request(&p, copy, count, outcome, again)
+                    violation = take_request(&p, copy, count, outcome, again)
                     outcome.taken += p.at
                     kept.remove(0, p.at)
                     resp_next(&p)
             elif state == RESP_MORE and memcmp(copy, kept.data, count) != 0:
-                verdict = b"input was changed before the request was whole"
+                violation = b"input was changed before the request was whole"
             if state == RESP_MORE:
                 if p.at > count or p.looked > count - p.at:
-                    verdict = b"the parser is ahead of its input"
+                    violation = b"the parser is ahead of its input"
                 wanted = resp_wanted(&p, count)
             else:
                 wanted = 0
@@ -138,10 +138,10 @@ cdef const char* run_parser(
     if state == RESP_ERROR:
         memcpy(outcome.error, p.error, sizeof(p.error))
         if p.error[0] == 0 or p.error[sizeof(p.error) - 1] != 0:
-            verdict = b"an error without a text"
+            violation = b"an error without a text"
     resp_release(&p)
     kept.release()
-    return verdict
+    return violation
 
 
 cdef bint same(const Outcome* one, const Outcome* other) noexcept nogil:
@@ -156,27 +156,27 @@ cdef const char* judge_again(const Vec[char]* again, uint64_t requests) noexcept
     cdef RespLimits limits
     cdef Outcome once, twice
     cdef Vec[char] more
-    cdef const char* verdict
+    cdef const char* violation
     set_limits(&limits, 0)
     memset(&more, 0, sizeof(more))
-    verdict = run_parser(again.data, again.size, &limits, True, 0, &once, &more)
-    if verdict == NULL and (once.state != RESP_MORE or once.taken != again.size):
-        verdict = b"requests written as arrays do not parse"
-    if verdict == NULL and (more.size != again.size or (more.size and memcmp(more.data, again.data, more.size) != 0)):
-        verdict = b"requests written as arrays come out as others"
-    if verdict == NULL:
-        verdict = run_parser(again.data, again.size, &limits, True, 7, &twice, NULL)
-        if verdict == NULL and not same(&once, &twice):
-            verdict = b"requests written as arrays depend on how they are cut"
+    violation = run_parser(again.data, again.size, &limits, True, 0, &once, &more)
+    if violation == NULL and (once.state != RESP_MORE or once.taken != again.size):
+        violation = b"requests written as arrays do not parse"
+    if violation == NULL and (more.size != again.size or (more.size and memcmp(more.data, again.data, more.size) != 0)):
+        violation = b"requests written as arrays come out as others"
+    if violation == NULL:
+        violation = run_parser(again.data, again.size, &limits, True, 7, &twice, NULL)
+        if violation == NULL and not same(&once, &twice):
+            violation = b"requests written as arrays depend on how they are cut"
     more.release()
-    return verdict
+    return violation
 
 
 cdef const char* fuzz_resp(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
     cdef RespLimits limits
     cdef Outcome whole, cut
     cdef Vec[char] again
-    cdef const char* verdict
+    cdef const char* violation
     cdef uint8_t choice
     cdef bint authenticated
     if size == 0:
@@ -187,28 +187,28 @@ cdef const char* fuzz_resp(const char* data, size_t size, uint64_t* accepted) no
     data += 1
     size -= 1
     memset(&again, 0, sizeof(again))
-    verdict = run_parser(data, size, &limits, authenticated, 0, &whole, &again)
-    if verdict == NULL:
-        verdict = run_parser(data, size, &limits, authenticated, 2 + (choice >> 4), &cut, NULL)
-        if verdict == NULL and not same(&whole, &cut):
-            verdict = b"requests depend on how the input is cut"
-    if verdict == NULL and size <= BYTE_BY_BYTE:
-        verdict = run_parser(data, size, &limits, authenticated, 1, &cut, NULL)
-        if verdict == NULL and not same(&whole, &cut):
-            verdict = b"requests depend on whether the input comes byte by byte"
-    if verdict == NULL and whole.state == RESP_MEMORY:
-        verdict = b"a small input asked for too much memory"
-    if verdict == NULL and again.size:
-        verdict = judge_again(&again, whole.requests)
+    violation = run_parser(data, size, &limits, authenticated, 0, &whole, &again)
+    if violation == NULL:
+        violation = run_parser(data, size, &limits, authenticated, 2 + (choice >> 4), &cut, NULL)
+        if violation == NULL and not same(&whole, &cut):
+            violation = b"requests depend on how the input is cut"
+    if violation == NULL and size <= BYTE_BY_BYTE:
+        violation = run_parser(data, size, &limits, authenticated, 1, &cut, NULL)
+        if violation == NULL and not same(&whole, &cut):
+            violation = b"requests depend on whether the input comes byte by byte"
+    if violation == NULL and whole.state == RESP_MEMORY:
+        violation = b"a small input asked for too much memory"
+    if violation == NULL and again.size:
+        violation = judge_again(&again, whole.requests)
     accepted[0] += whole.requests
     again.release()
-    return verdict
+    return violation
 
 
 # ---- commands
 
 cdef bint reply_at(const char* data, size_t size, size_t* at, int depth) noexcept nogil:
-    """Steps over one reply. False where none stands."""
+    """Skips one reply. False if there is none."""
     cdef size_t begin = at[0], end = at[0]
     cdef int64_t number = 0, items
     cdef char mark
@@ -254,23 +254,23 @@ cdef struct Pair:
 cdef const char* commit(Pair* pair) noexcept nogil:
     cdef bint failed
     cdef Blob* entry = store_entry(pair.leader, &failed)
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     if failed:
-        verdict = b"memory ran out in a small entry"
+        violation = b"memory ran out in a small entry"
     if entry == NULL:
-        return verdict
+        return violation
     pair.index += 1
     if not store_logged(pair.leader, pair.index) or store_apply(
             pair.leader, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
-        verdict = b"a leader cannot publish what it evaluated"
+        violation = b"a leader cannot publish what it evaluated"
     elif store_apply(pair.follower, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
-        verdict = b"a follower cannot apply what was evaluated"
+        violation = b"a follower cannot apply what was evaluated"
     elif store_digest(pair.leader) != store_digest(pair.follower):
-        verdict = b"applying does not come to what evaluating did"
+        violation = b"applying does not come to what evaluating did"
     blob_release(entry)
     versions_tidy(pair.leader.versions, 100000)
     versions_tidy(pair.follower.versions, 100000)
-    return verdict
+    return violation
 
 
 cdef const char* carry_out(
@@ -284,7 +284,7 @@ cdef const char* carry_out(
     if c.command == NULL:
         return NULL
     if c.command.run == NULL:
-        reply_array(out, 0)     # of the session, which there is none of here
+        reply_array(out, 0)     # a session command, and there is no session here
         return NULL
     c.arguments = arguments
     c.count = count
@@ -309,7 +309,7 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
     cdef Key argument
     cdef Pair pair
     cdef char* copy
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef size_t at = 0, i, end
     cdef int64_t now_ms = 1000
     cdef int32_t protocol
@@ -328,7 +328,7 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
     resp_next(&p)
     if pair.leader != NULL:
         store_lead(pair.leader, 1, 0)
-    while copy != NULL and pair.leader != NULL and pair.follower != NULL and verdict == NULL:
+    while copy != NULL and pair.leader != NULL and pair.follower != NULL and violation == NULL:
         if resp_parse(&p, copy + at, size - at, &limits, True) != RESP_REQUEST:
             break
         arguments.clear()
@@ -340,10 +340,10 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
         if arguments.size and arguments.size == p.arguments.size:
             accepted[0] += 1
             out.clear()
-            verdict = carry_out(&pair, arguments.data, <uint32_t> arguments.size, now_ms, protocol, &out)
+            violation = carry_out(&pair, arguments.data, <uint32_t> arguments.size, now_ms, protocol, &out)
             end = 0
-            if verdict == NULL and (not reply_at(out.data, out.size, &end, 0) or end != out.size):
-                verdict = b"the answer to a request is not one whole reply"
+            if violation == NULL and (not reply_at(out.data, out.size, &end, 0) or end != out.size):
+                violation = b"the answer to a request is not one whole reply"
         at += p.at
         now_ms += 1
         resp_next(&p)
@@ -353,4 +353,4 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
     store_release(pair.leader)
     store_release(pair.follower)
     free(copy)
-    return verdict
+    return violation

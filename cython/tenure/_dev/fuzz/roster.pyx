@@ -55,38 +55,38 @@ cdef const char* judge_book(const Roster* roster) noexcept nogil:
 cdef const char* judge_alone(Roster* roster, const char* data, uint32_t size, RosterCode code) noexcept nogil:
     """One roster, merged into an empty one."""
     cdef Vec[char] out
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     if code == ROSTER_FULL:
         return NULL
     if code == ROSTER_MALFORMED or code == ROSTER_SAME:
         if roster.entries.size != 0 or roster.revision != 0:
             return b"what was refused, or said nothing, changed something"
         return NULL
-    verdict = judge_book(roster)
-    if verdict != NULL:
-        return verdict
+    violation = judge_book(roster)
+    if violation != NULL:
+        return violation
     memset(&out, 0, sizeof(out))
     if roster_encode(roster, &out) and (out.size != size or memcmp(out.data, data, size) != 0):
-        verdict = b"a roster has two encodings"
+        violation = b"a roster has two encodings"
     out.release()
-    if verdict == NULL and roster_merge(roster, data, size) != ROSTER_SAME:
-        verdict = b"the same roster is news twice"
-    return verdict
+    if violation == NULL and roster_merge(roster, data, size) != ROSTER_SAME:
+        violation = b"the same roster is news twice"
+    return violation
 
 
 cdef const char* judge_both(
         Roster* one, Roster* other, const char* first, uint32_t first_size, const char* second, uint32_t second_size
 ) noexcept nogil:
     cdef bint conflict = differ_at_one_index(one, other)
-    cdef const char* verdict
+    cdef const char* violation
     if roster_merge(one, second, second_size) == ROSTER_FULL or roster_merge(other, first, first_size) == ROSTER_FULL:
         return NULL
-    verdict = judge_book(one)
-    if verdict == NULL:
-        verdict = judge_book(other)
-    if verdict == NULL and not conflict and not same_book(one, other):
-        verdict = b"two hosts that exchanged rosters disagree"
-    return verdict
+    violation = judge_book(one)
+    if violation == NULL:
+        violation = judge_book(other)
+    if violation == NULL and not conflict and not same_book(one, other):
+        violation = b"two hosts that exchanged rosters disagree"
+    return violation
 
 
 cdef const char* fuzz_roster(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
@@ -96,7 +96,7 @@ cdef const char* fuzz_roster(const char* data, size_t size, uint64_t* accepted) 
     cdef uint32_t first_size, second_size
     cdef char* first
     cdef char* second
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cursor.at, cursor.end = data, data + size
     first_size = take16(&cursor)
     first_size = min(first_size, <uint32_t>left(&cursor))
@@ -109,13 +109,13 @@ cdef const char* fuzz_roster(const char* data, size_t size, uint64_t* accepted) 
         code_one = roster_merge(&one, first, first_size)
         code_other = roster_merge(&other, second, second_size)
         accepted[0] += (code_one == ROSTER_CHANGED) + (code_other == ROSTER_CHANGED)
-        verdict = judge_alone(&one, first, first_size, code_one)
-        if verdict == NULL:
-            verdict = judge_alone(&other, second, second_size, code_other)
-        if verdict == NULL and code_one == ROSTER_CHANGED and code_other == ROSTER_CHANGED:
-            verdict = judge_both(&one, &other, first, first_size, second, second_size)
+        violation = judge_alone(&one, first, first_size, code_one)
+        if violation == NULL:
+            violation = judge_alone(&other, second, second_size, code_other)
+        if violation == NULL and code_one == ROSTER_CHANGED and code_other == ROSTER_CHANGED:
+            violation = judge_both(&one, &other, first, first_size, second, second_size)
     roster_release(&one)
     roster_release(&other)
     free(first)
     free(second)
-    return verdict
+    return violation

@@ -1,4 +1,4 @@
-"""Target: a snapshot file. One at a time: the folder in memory stands behind the whole process's file seam."""
+"""Target: a snapshot file. One at a time: the in-memory folder replaces the file seam of the whole process."""
 
 from libc.stdint cimport uint32_t, uint64_t
 

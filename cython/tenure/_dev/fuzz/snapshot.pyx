@@ -28,8 +28,6 @@ from tenure._storage.snapshot_file cimport (
 
 cdef enum:
     GROUP = 3
-    INDEX_OFFSET = 40           # in a SnapshotHeader
-    TERM_OFFSET = 48
     RAW_PIECE_BYTES = 1000
 
 cdef struct Reading:
@@ -103,7 +101,7 @@ cdef const char* judge_transfer(
     cdef Vec[char] raw
     cdef Reading reading
     cdef StorageError error
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef size_t before
     source = snapshot_open(directory, GROUP, name, &error)
     if source == NULL:
@@ -114,35 +112,35 @@ cdef const char* judge_transfer(
     sink = snapshot_receive(directory, GROUP, &received, 0, &error)
     memset(&raw, 0, sizeof(raw))
     memset(&reading, 0, sizeof(reading))
-    while sink != NULL and verdict == NULL:
+    while sink != NULL and violation == NULL:
         before = raw.size
         if snapshot_read_raw(source, before, RAW_PIECE_BYTES, &raw) != STORAGE_OK:
-            verdict = b"a snapshot file cannot be read in pieces"
+            violation = b"a snapshot file cannot be read in pieces"
         elif raw.size == before:
             break
         elif snapshot_append_raw(sink, raw.data + before, raw.size - before) != STORAGE_OK:
-            verdict = b"a piece of a snapshot file cannot be written"
+            violation = b"a piece of a snapshot file cannot be written"
     if sink == NULL:
-        verdict = b"a snapshot cannot be received"
-    elif verdict == NULL and raw.size != size:
-        verdict = b"the pieces of a snapshot file are not the file"
-    elif verdict == NULL:
+        violation = b"a snapshot cannot be received"
+    elif violation == NULL and raw.size != size:
+        violation = b"the pieces of a snapshot file are not the file"
+    elif violation == NULL:
         check = snapshot_check(sink, directory, GROUP, name, &reading.error)
         if check == NULL:
-            verdict = b"a snapshot that can be opened cannot be checked where it was received"
+            violation = b"a snapshot that can be opened cannot be checked where it was received"
         else:
             read_all(check, &reading, NULL)
             snapshot_source_close(check)
             if reading.code != original.code or reading.digest != original.digest:
-                verdict = b"a snapshot that was received is judged differently"
+                violation = b"a snapshot that was received is judged differently"
             elif reading.code == STORAGE_OK and snapshot_publish(sink) != STORAGE_OK:
-                verdict = b"a snapshot that was received whole cannot be published"
+                violation = b"a snapshot that was received whole cannot be published"
     snapshot_source_close(source)
     snapshot_sink_close(sink)
     raw.release()
     if folder.failed:
         return NULL
-    return verdict
+    return violation
 
 
 cdef const char* judge_rewriting(
@@ -211,27 +209,27 @@ cdef const char* judge(
         uint64_t* accepted) noexcept nogil:
     cdef Reading reading
     cdef Vec[char] chunks
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     memset(&chunks, 0, sizeof(chunks))
     read_file(directory, name, &reading, &chunks)
     if folder.changes != 0:
-        verdict = b"reading a snapshot has changed a file"
+        violation = b"reading a snapshot has changed a file"
     elif folder.open_handles != 0:
-        verdict = b"reading a snapshot has left a file open"
+        violation = b"reading a snapshot has left a file open"
     elif reading.code != STORAGE_OK:
-        verdict = judge_refusal(folder, &reading, size)
+        violation = judge_refusal(folder, &reading, size)
     else:
         accepted[0] += 1 + reading.chunks
-    if verdict == NULL:
-        verdict = judge_transfer(folder, directory, name, &reading, size)
-    if verdict == NULL and reading.code == STORAGE_OK:
-        verdict = judge_rewriting(folder, directory, &reading, &chunks)
-    if verdict == NULL:
-        verdict = judge_payload(folder, directory, data, size)
-    if verdict == NULL and folder.open_handles != 0:
-        verdict = b"writing a snapshot has left a file open"
+    if violation == NULL:
+        violation = judge_transfer(folder, directory, name, &reading, size)
+    if violation == NULL and reading.code == STORAGE_OK:
+        violation = judge_rewriting(folder, directory, &reading, &chunks)
+    if violation == NULL:
+        violation = judge_payload(folder, directory, data, size)
+    if violation == NULL and folder.open_handles != 0:
+        violation = b"writing a snapshot has left a file open"
     chunks.release()
-    return verdict
+    return violation
 
 
 cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
@@ -244,7 +242,7 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
     cdef Snapshot snapshot
     cdef MemoryFile* file
     cdef char[64] text
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     memset(&header, 0, sizeof(header))
     memcpy(&header, data, min(size, sizeof(header)))
     name.index = header.index
@@ -263,18 +261,18 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
         file = memory_put(&folder, text, data, size, 0)
         folder.changes = 0
         if file != NULL:
-            verdict = judge(&folder, &directory, &name, data, size, accepted)
+            violation = judge(&folder, &directory, &name, data, size, accepted)
     else:
         snapshot_sink_close(sink)
         if not folder.failed:
-            verdict = b"an empty snapshot cannot be written"
+            violation = b"an empty snapshot cannot be written"
     memory_leave()
     memory_release(&folder)
-    return verdict
+    return violation
 
 
 cdef size_t reseal_snapshot(char* data, size_t size, size_t limit, uint32_t seed) noexcept nogil:
-    """Makes the chain of checksums right up to a footer, and adds one where there is room; now and then breaks a link."""
+    """Repairs the checksum chain up to the footer, and adds a footer if there is room. Occasionally breaks a link."""
     cdef SnapshotHeader header
     cdef ChunkHeader chunk
     cdef SnapshotFooter footer

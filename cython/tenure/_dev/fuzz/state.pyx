@@ -40,12 +40,15 @@ cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept no
     return NULL
 
 
-cdef int load_all(Store* beside, const char* data, size_t size, uint32_t pieces, Load** loaded) noexcept nogil:
-    """0: at once; else the seed of the pieces' lengths. `loaded` is the caller's to free. DUMP_MORE: it is whole and sound."""
+cdef int load_all(Store* target, const char* data, size_t size, uint32_t pieces, Load** loaded) noexcept nogil:
+    """0: at once; else the seed of the pieces' lengths.
+
+    `loaded` is the caller's to free. DUMP_MORE: it is complete and valid.
+    """
     cdef size_t at = 0, piece
     cdef int code = DUMP_MORE
     cdef char* copy
-    loaded[0] = load_new(beside.versions)
+    loaded[0] = load_new(target.versions)
     if loaded[0] == NULL:
         return DUMP_NO_MEMORY
     while at < size and code == DUMP_MORE:
@@ -63,16 +66,16 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
     """`into` becomes what `store` is."""
     cdef Vec[char] out
     cdef Load* load = NULL
-    cdef const char* verdict
+    cdef const char* violation
     memset(&out, 0, sizeof(out))
-    verdict = dump_all(store, 100, &out)
-    if verdict == NULL and load_all(into, out.data, out.size, 3, &load) != DUMP_MORE:
-        verdict = b"the dump of a store does not load"
-    if verdict == NULL and (not load_adopt(load, into.versions) or store_digest(into) != store_digest(store)):
-        verdict = b"a store that adopted another's dump is not like it"
+    violation = dump_all(store, 100, &out)
+    if violation == NULL and load_all(into, out.data, out.size, 3, &load) != DUMP_MORE:
+        violation = b"the dump of a store does not load"
+    if violation == NULL and (not load_adopt(load, into.versions) or store_digest(into) != store_digest(store)):
+        violation = b"a store that adopted another's dump is not like it"
     load_free(load)
     out.release()
-    return verdict
+    return violation
 
 
 cdef const char* apply_both(
@@ -80,7 +83,7 @@ cdef const char* apply_both(
     cdef char* copy = exact_copy(data, size)
     cdef uint64_t before = store_digest(one)
     cdef ApplyCode first, second
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef bint known
     if copy == NULL:
         return NULL
@@ -88,20 +91,20 @@ cdef const char* apply_both(
     first = store_apply(one, index, 1, copy, size)
     second = store_apply(other, index, 1, copy, size)
     if first != second or (first == APPLIED and store_digest(one) != store_digest(other)):
-        verdict = b"two stores differ after the same entries"
+        violation = b"two stores differ after the same entries"
     elif first == APPLY_FULL:
-        verdict = b"memory ran out in a small entry"
+        violation = b"memory ran out in a small entry"
     elif not known and first == APPLIED:
-        verdict = b"an entry that is none was applied"
+        violation = b"an entry that is none was applied"
     elif first != APPLIED and store_digest(one) != before:
-        verdict = b"an entry that was refused has changed what readers see"
+        violation = b"an entry that was refused has changed what readers see"
     accepted[0] += first == APPLIED
     versions_tidy(one.versions, 100000)
     versions_tidy(other.versions, 100000)
     free(copy)
-    if verdict == NULL and first != APPLIED:
+    if violation == NULL and first != APPLIED:
         return REFUSED
-    return verdict
+    return violation
 
 
 cdef const char* REFUSED = b"refused"       # the member would stop: nothing follows
@@ -111,69 +114,69 @@ cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) n
     cdef Cursor cursor
     cdef Store* one = store_new(0)
     cdef Store* other = store_new(0)
-    cdef const char* verdict = NULL
+    cdef const char* violation = NULL
     cdef uint8_t until_dump
     cdef uint64_t index = 0
     cdef uint32_t length
     cursor.at = data
     cursor.end = data + size
     until_dump = take8(&cursor)
-    while one != NULL and other != NULL and verdict == NULL and left(&cursor) >= 2:
+    while one != NULL and other != NULL and violation == NULL and left(&cursor) >= 2:
         length = take16(&cursor)
         length = <uint32_t> min(<size_t> length, left(&cursor))
         if until_dump == 0:
-            verdict = through_a_dump(one, other)
+            violation = through_a_dump(one, other)
         until_dump -= 1
         index += 1
-        if verdict == NULL:
-            verdict = apply_both(one, other, index, cursor.at, length, accepted)
+        if violation == NULL:
+            violation = apply_both(one, other, index, cursor.at, length, accepted)
         cursor.at += length
-    if one != NULL and other != NULL and verdict == NULL:
-        verdict = through_a_dump(one, other)
+    if one != NULL and other != NULL and violation == NULL:
+        violation = through_a_dump(one, other)
     store_release(one)
     store_release(other)
-    if verdict == REFUSED:
+    if violation == REFUSED:
         return NULL
-    return verdict
+    return violation
 
 
 # ---- dumps
 
-cdef const char* judge_dump(Store* beside, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
+cdef const char* judge_dump(Store* target, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
     """`digest`: that of what was loaded, whatever the dump says of it."""
     cdef Load* whole = NULL
     cdef Load* cut = NULL
-    cdef int first = load_all(beside, data, size, 0, &whole)
-    cdef int second = load_all(beside, data, size, 5, &cut)
-    cdef const char* verdict = NULL
+    cdef int first = load_all(target, data, size, 0, &whole)
+    cdef int second = load_all(target, data, size, 5, &cut)
+    cdef const char* violation = NULL
     if first == DUMP_NO_MEMORY or second == DUMP_NO_MEMORY:
-        verdict = b"a small dump asked for too much memory"
+        violation = b"a small dump asked for too much memory"
     elif first != second:
-        verdict = b"a dump is judged by how it is cut"
+        violation = b"a dump is judged by how it is cut"
     elif first == DUMP_MORE and state_digest(&whole.head.versions.head) != state_digest(&cut.head.versions.head):
-        verdict = b"a dump is loaded by how it is cut"
+        violation = b"a dump is loaded by how it is cut"
     digest[0] = state_digest(&whole.head.versions.head) if whole != NULL else 0
-    if verdict == NULL and first == DUMP_MORE:
+    if violation == NULL and first == DUMP_MORE:
         accepted[0] += 1
-        if not load_adopt(whole, beside.versions):
-            verdict = b"memory ran out for a small state"
+        if not load_adopt(whole, target.versions):
+            violation = b"memory ran out for a small state"
         else:
-            verdict = through_a_dump(beside, beside)
+            violation = through_a_dump(target, target)
     load_free(whole)
     load_free(cut)
-    return verdict
+    return violation
 
 
 cdef const char* fuzz_dump(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    cdef Store* beside = store_new(0)
+    cdef Store* target = store_new(0)
     cdef char* copy = exact_copy(data, size)
     cdef uint64_t digest = 0
-    cdef const char* verdict = NULL
-    if beside != NULL and copy != NULL:
-        verdict = judge_dump(beside, copy, size, &digest, accepted)
-        if verdict == NULL and size > DIGEST_BYTES:
+    cdef const char* violation = NULL
+    if target != NULL and copy != NULL:
+        violation = judge_dump(target, copy, size, &digest, accepted)
+        if violation == NULL and size > DIGEST_BYTES:
             memcpy(copy + size - DIGEST_BYTES, &digest, DIGEST_BYTES)
-            verdict = judge_dump(beside, copy, size, &digest, accepted)
+            violation = judge_dump(target, copy, size, &digest, accepted)
     free(copy)
-    store_release(beside)
-    return verdict
+    store_release(target)
+    return violation

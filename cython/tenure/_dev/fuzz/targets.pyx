@@ -100,11 +100,11 @@ def run(str name not None, bytes data not None) -> int:
     cdef uint64_t accepted = 0
     cdef const char* begin = <char*> data
     cdef size_t size = len(data)
-    cdef const char* verdict
+    cdef const char* violation
     with nogil:
-        verdict = description.run(begin, size, &accepted)
-    if verdict != NULL:
-        raise InvariantViolated((<bytes> verdict).decode())
+        violation = description.run(begin, size, &accepted)
+    if violation != NULL:
+        raise InvariantViolated((<bytes> violation).decode())
     return accepted
 
 

@@ -10,4 +10,4 @@ cdef void answer_lost_proposals(World* w, Member* m, uint64_t up_to) noexcept no
 cdef void answer_read(World* w, Member* m, int64_t operation) noexcept nogil
 cdef void answer_read_state(World* w, Member* m, const ReadState* state) noexcept nogil
 cdef void answer_reads(World* w, Member* m) noexcept nogil         # those whose index is applied
-cdef void answer_nobody(World* w, Member* m) noexcept nogil        # the process is about to die
+cdef void break_connections(World* w, Member* m) noexcept nogil        # the process is about to die

@@ -84,7 +84,7 @@ cdef void answer_reads(World* w, Member* m) noexcept nogil:
     m.reads.size = kept
 
 
-cdef void answer_nobody(World* w, Member* m) noexcept nogil:
+cdef void break_connections(World* w, Member* m) noexcept nogil:
     """Connections break: what was submitted may still happen, and no read will be answered."""
     cdef size_t i
     answer_lost_proposals(w, m, UINT64_MAX)

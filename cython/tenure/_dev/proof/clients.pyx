@@ -80,7 +80,7 @@ cdef Register* hint_of(World* w, int64_t key) noexcept nogil:
     return &w.hints.data[key]
 
 
-cdef void choose_operation(World* w, uint64_t* chance, Call* call, bint reader) noexcept nogil:
+cdef void choose_operation(World* w, uint64_t* rng, Call* call, bint reader) noexcept nogil:
     cdef int64_t draw
     cdef Register* hint
     if (w.epoch_asked >= w.profile.epoch_operations
@@ -88,19 +88,19 @@ cdef void choose_operation(World* w, uint64_t* chance, Call* call, bint reader) 
         w.epoch += 1
         w.epoch_asked = w.epoch_unknown = 0
     w.epoch_asked += 1
-    call.key = w.epoch * w.profile.keys + random_below(chance, w.profile.keys)
+    call.key = w.epoch * w.profile.keys + random_below(rng, w.profile.keys)
     call.via = VIA_LOG
-    if reader or random_below(chance, 100) < w.profile.read_percent:
+    if reader or random_below(rng, 100) < w.profile.read_percent:
         call.kind = OP_GET
         # A reader that waits for a quorum cannot watch a lease run out.
         call.via = VIA_READ_INDEX
-        if reader or random_below(chance, 100) < w.profile.lease_read_percent:
+        if reader or random_below(rng, 100) < w.profile.lease_read_percent:
             call.via = VIA_LEASE
-        if w.profile.store and random_below(chance, 3) == 0:
+        if w.profile.store and random_below(rng, 3) == 0:
             call.via = VIA_LOG          # decided with what others change meanwhile
         return
     call.value = call.id
-    draw = random_below(chance, 10)
+    draw = random_below(rng, 10)
     if draw < 6:
         call.kind = OP_SET
     elif draw < 7:
@@ -118,9 +118,9 @@ cdef void choose_operation(World* w, uint64_t* chance, Call* call, bint reader) 
 cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nogil:
     """Choose this client's next request and target. False if the user's workload raised an exception."""
     cdef Row row
-    cdef uint64_t* chance = &client.chance
+    cdef uint64_t* rng = &client.rng
     if w.machines.context == NULL:
-        choose_operation(w, chance, call, reader)
+        choose_operation(w, rng, call, reader)
     else:
         memset(&row, 0, sizeof(row))
         if not w.machines.choose(w.machines.context, call.id, call.client, &row):
@@ -129,20 +129,20 @@ cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nog
         call.value = call.id    # by which the user knows what was asked, in a replay too
         call.via = VIA_LOG
         if row.kind == OP_GET:
-            call.via = VIA_LEASE if random_below(chance, 100) < w.profile.lease_read_percent else VIA_READ_INDEX
+            call.via = VIA_LEASE if random_below(rng, 100) < w.profile.lease_read_percent else VIA_READ_INDEX
     call.target = client.target
     # readers rarely stray: they are there to ask a leader until the very end of its lease
-    if random_below(chance, 4000) < w.profile.stray_percent * (1 if reader else 40):
-        call.target = <int32_t>random_below(chance, w.count)
+    if random_below(rng, 4000) < w.profile.stray_percent * (1 if reader else 40):
+        call.target = <int32_t>random_below(rng, w.count)
     if (call.kind != OP_GET and client.wrote_at != 0 and w.count > 1
-            and random_below(chance, 100) < w.profile.probe_percent):
-        call.target = (client.wrote_at + <int32_t>random_below(chance, w.count - 1)) % w.count     # any other member
-    call.deadline_ns = w.now_ns + patience(w, chance)
+            and random_below(rng, 100) < w.profile.probe_percent):
+        call.target = (client.wrote_at + <int32_t>random_below(rng, w.count - 1)) % w.count     # any other member
+    call.deadline_ns = w.now_ns + patience(w, rng)
     return True
 
 
-cdef int64_t patience(const World* w, uint64_t* chance) noexcept nogil:
-    return random_between(chance, w.profile.client_timeout_ns // 4, w.profile.client_timeout_ns)
+cdef int64_t patience(const World* w, uint64_t* rng) noexcept nogil:
+    return random_between(rng, w.profile.client_timeout_ns // 4, w.profile.client_timeout_ns)
 
 
 cdef void start(World* w, int32_t at) noexcept nogil:
@@ -183,13 +183,13 @@ cdef void issue(World* w, int32_t at, const Call* call) noexcept nogil:
 cdef void send(World* w, int64_t operation, int32_t target) noexcept nogil:
     cdef Row* row = &w.history.data[operation - 1]
     cdef Event* event = world_schedule(
-        w, w.now_ns + random_below(&row.chance, w.profile.client_delay_max_ns), EV_REQUEST, target)
+        w, w.now_ns + random_below(&row.rng, w.profile.client_delay_max_ns), EV_REQUEST, target)
     event.a = operation
     event.attempt = <uint8_t>w.clients.data[row.client].attempts
 
 
 cdef void watch(World* w, int32_t at) noexcept nogil:
-    """One alarm a client, as a rule: it is set anew when it rings before the deadline."""
+    """A client normally has one timer, which is set again if it fires before the deadline."""
     cdef Client* client = &w.clients.data[at]
     if client.alarm_ns == 0 or client.alarm_ns > client.deadline_ns:
         client.alarm_ns = client.deadline_ns
@@ -202,7 +202,7 @@ cdef void think(World* w, int32_t at, int64_t least_ns) noexcept nogil:
     if w.replaying:
         return
     client.starting = True
-    world_schedule(w, w.now_ns + least_ns + random_below(&client.chance, most), EV_START, at)
+    world_schedule(w, w.now_ns + least_ns + random_below(&client.rng, most), EV_START, at)
 
 
 cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
@@ -225,7 +225,7 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
         if event.incarnation != 0:
             client.target = <int32_t>event.incarnation - 1      # follow the leader hint
         elif event.status != STATUS_OK:
-            client.target = <int32_t>random_below(&client.chance, w.count)
+            client.target = <int32_t>random_below(&client.rng, w.count)
     elif row.kind != OP_GET:
         client.wrote_at = <int32_t>row.member
     # a refused client waits before it tries again
@@ -237,13 +237,13 @@ cdef bint try_again(World* w, int32_t at) noexcept nogil:
     cdef Row* row = &w.history.data[client.operation - 1]
     if row.kind == OP_GET or client.attempts >= w.profile.max_attempts:
         return False
-    if client.attempts == 1 and random_below(&row.chance, 100) >= w.profile.retry_percent:
+    if client.attempts == 1 and random_below(&row.rng, 100) >= w.profile.retry_percent:
         return False
     count(w, COUNT_RETRIES)
     client.attempts += 1
-    client.target = <int32_t>random_below(&row.chance, w.count)
+    client.target = <int32_t>random_below(&row.rng, w.count)
     send(w, client.operation, client.target)
-    client.deadline_ns = w.now_ns + patience(w, &row.chance)
+    client.deadline_ns = w.now_ns + patience(w, &row.rng)
     watch(w, at)
     return True
 
@@ -260,6 +260,6 @@ cdef void timeout(World* w, int32_t at) noexcept nogil:
         return
     if try_again(w, at):
         return
-    client.target = <int32_t>random_below(&client.chance, w.count)
+    client.target = <int32_t>random_below(&client.rng, w.count)
     if operation_finish(w, at, operation, STATUS_FAIL if w.history.data[operation - 1].kind == OP_GET else STATUS_UNKNOWN, 0):
         think(w, at, 0)

@@ -1,8 +1,8 @@
-"""A simulated member whose leader decides: the real store and the real evaluator, in the place of the registers.
+"""A simulated member whose leader decides: the real store and the real evaluator, instead of the registers.
 
-Each write is an atomic write of commands of several types that say the same of one key: the number that the clients'
-history knows stands in a string, a hash and a sorted set, and is appended to a list, a set and a stream. A reader reads
-several of them: an atomic write is seen as a whole or not at all.
+Each write is an atomic write of commands of several types that store the same number for one key: the number from the
+clients' history is written to a string, a hash and a sorted set, and is appended to a list, a set and a stream. A
+reader reads several of them: an atomic write is seen as a whole or not at all.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint64_t
@@ -33,7 +33,7 @@ cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept no
 
 # The number of a key in the committed state.
 cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil
-# How many keys it has of those that live for up to a minute.
+# The number of its keys with a TTL (of up to a minute).
 cdef uint64_t decider_passing(const Member* m) noexcept nogil
 cdef Blob* decider_dump(World* w, Member* m) noexcept nogil
 cdef bint decider_load(World* w, Member* m, Blob* data) noexcept nogil

@@ -43,7 +43,7 @@ cdef enum:
     SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
     DUMP_BYTES = 1 << 16
     MOST_STEPS = 1000
-    PASSING = 1                     # the database of keys that end by themselves
+    PASSING = 1                     # the database of keys with a TTL
 
 cdef struct Decider:
     Stage stage
@@ -52,7 +52,7 @@ cdef struct Decider:
 
 cdef struct Asked:
     # An operation that was handed to the evaluator.
-    Completion completion           # first: what comes to it comes to this
+    Completion completion           # must be first: the callback casts it to this struct
     World* world
     Member* member
     int64_t operation
@@ -100,7 +100,7 @@ cdef void decider_end(World* w, Member* m) noexcept nogil:
     cdef Decider* d = of(m)
     if d == NULL:
         return
-    m.decider = NULL                # what is told from here on comes from a process that is gone
+    m.decider = NULL                # from here on, answers come from a process that is gone
     stage_set(&d.stage, 0)
     stage_forget(&d.stage)          # what is in the log first: its batches know their evaluator
     evaluator_free(d.evaluator)
@@ -114,7 +114,7 @@ cdef void decider_end(World* w, Member* m) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- requests
 
 cdef bint put(Vec[char]* parts, uint32_t* count, const char* words, uint32_t database=0) noexcept nogil:
-    """One command, its words between spaces."""
+    """Append one command, given as words separated by spaces."""
     cdef Key arguments[12]
     cdef uint32_t size = 0
     cdef const char* at = words
@@ -129,7 +129,7 @@ cdef bint put(Vec[char]* parts, uint32_t* count, const char* words, uint32_t dat
     return put_command_part(parts, database, arguments, size)
 
 
-cdef Blob* unit_of(const Row* row) noexcept nogil:
+cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
     """Null without memory."""
     cdef Vec[char] parts, watched       # the latter stays empty
     cdef Blob* request
@@ -238,7 +238,7 @@ cdef void answered(
 cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attempt, int64_t now_ns) noexcept nogil:
     cdef const Row* row = &w.history.data[operation - 1]
     cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
-    cdef Blob* request = unit_of(row)
+    cdef Blob* request = atomic_write_of(row)
     cdef Blob* whole
     cdef Caller caller
     if request != NULL and row.kind != OP_GET and w.profile.sessions and guard_on(w.guards_off, GUARD_ONCE):
@@ -258,7 +258,7 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
     a.attempt = attempt
     caller.waiter = NULL
     caller.completion = &a.completion
-    stage_set(&of(m).stage, SLOW_STEP_NS if random_below(&m.chance, 4) == 0 else 0)
+    stage_set(&of(m).stage, SLOW_STEP_NS if random_below(&m.rng, 4) == 0 else 0)
     evaluator_propose(of(m).evaluator, &request, &caller, 1, now_ns)
 
 
@@ -324,7 +324,7 @@ cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept no
 # --------------------------------------------------------------------------------------------------------------- reading
 
 cdef bint say(Store* store, const Root* root, Vec[char]* reply, const char* words) noexcept nogil:
-    """What a command that only reads replies, of a committed state."""
+    """The reply of a read-only command, from a committed state."""
     cdef Key arguments[3]
     cdef uint32_t count = 0
     cdef const char* at = words

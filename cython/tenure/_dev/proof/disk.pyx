@@ -1,7 +1,7 @@
 """A log on a disk that syncs at its own pace: usually fast, sometimes slowly, sometimes not for a long while, or never again.
 
 Writes become durable in order, by whole Readys. A crash destroys those that no sync covered, except for a prefix of them
-that made it all the same. One sync at a time; it covers what was queued when it began.
+that reached the disk anyway. One sync at a time; it covers what was queued when it began.
 
     durable[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
 """
@@ -33,8 +33,8 @@ cdef uint64_t disk_last_index(const Member* m) noexcept nogil:
 cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
     cdef int64_t wait = max(m.disk_stalled_until_ns - w.now_ns, 0)
     if w.now_ns < m.disk_slow_until_ns:
-        return wait + random_between(&m.chance, w.profile.slow_sync_min_ns, w.profile.slow_sync_max_ns)
-    return wait + random_between(&m.chance, w.profile.sync_min_ns, w.profile.sync_max_ns)
+        return wait + random_between(&m.rng, w.profile.slow_sync_min_ns, w.profile.slow_sync_max_ns)
+    return wait + random_between(&m.rng, w.profile.sync_min_ns, w.profile.sync_max_ns)
 
 
 cdef void disk_write(World* w, Member* m, DiskWrite* write) noexcept nogil:

@@ -4,14 +4,14 @@ where leases are at stake. A decision is a `Fault` with nothing left open; in a 
 A clock that jumps forward breaks the bound on rates that leases rest on, unless it is a leader's, or the jump stays within
 what the rates leave of the bound: `clock_jump_max_ns`, once in a promise's time.
 
-Faults can follow so close upon each other that no election ever ends. After `calm_after_ns` without an operation that ended
-well they pause, and messages are left alone too, until one does: what a cluster must achieve is judged in that calm.
+Faults can follow each other so closely that no election ever ends. After `calm_after_ns` without a successful operation
+they pause, and messages are left alone too, until one succeeds. Liveness is checked during that pause.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
-from tenure._dev.proof.changes cimport changes_can_spare, changes_decide, changes_replace
+from tenure._dev.proof.membership_faults cimport changes_can_spare, changes_decide, changes_replace
 from tenure._dev.proof.harm cimport harm_do
 from tenure._dev.proof.raft.types cimport LEADER
 from tenure._dev.proof.world cimport (
@@ -86,12 +86,12 @@ cdef Member* current_leader(World* w) noexcept nogil:
 
 
 cdef Member* victim(World* w, Member* leader) noexcept nogil:
-    cdef uint64_t* chance = &w.faults_random
+    cdef uint64_t* rng = &w.faults_random
     cdef Member* m
-    if leader != NULL and random_below(chance, 100) < w.profile.leader_bias_percent:
+    if leader != NULL and random_below(rng, 100) < w.profile.leader_bias_percent:
         return leader
-    m = &w.members[random_below(chance, w.count)]
-    if m == leader and random_below(chance, 100) < -w.profile.leader_bias_percent:
+    m = &w.members[random_below(rng, w.count)]
+    if m == leader and random_below(rng, 100) < -w.profile.leader_bias_percent:
         return &w.members[anybody_else(w, m)]
     return m
 
@@ -103,7 +103,7 @@ cdef int32_t anybody_else(World* w, const Member* m) noexcept nogil:
 
 
 cdef int64_t duration(World* w) noexcept nogil:
-    """Short ones as often as long ones."""
+    """Draw a duration. Short ones are as likely as long ones."""
     cdef int64_t most = w.profile.fault_max_ns
     if random_below(&w.faults_random, 2):
         most = w.profile.fault_min_ns + (most - w.profile.fault_min_ns) // 8

@@ -5,7 +5,7 @@ A fault's end is always scheduled with its beginning, so that no run is left wit
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from tenure._dev.proof.changes cimport changes_propose
+from tenure._dev.proof.membership_faults cimport changes_propose
 from tenure._dev.proof.disk cimport disk_copy, disk_put_back, disk_wipe
 from tenure._dev.proof.host cimport (
     host_crash,
@@ -75,14 +75,14 @@ cdef void set_clock(World* w, Member* m, int64_t reading_ns, int64_t rate_ppm) n
 cdef void harm_begin(World* w) noexcept nogil:
     cdef int64_t bound = w.profile.clock_rate_max_ppm, draw, rate
     cdef int32_t i
-    cdef uint64_t chance
+    cdef uint64_t rng
     for i in range(w.count):
-        chance = stream_of(w, STREAM_CLOCK, <uint64_t>i)
-        draw = random_below(&chance, 6)
-        rate = bound if draw == 0 else -bound if draw == 1 else random_between(&chance, -bound, bound)
-        set_clock(w, &w.members[i], 1 + random_below(&chance, w.profile.clock_offset_max_ns), rate)
+        rng = stream_of(w, STREAM_CLOCK, <uint64_t>i)
+        draw = random_below(&rng, 6)
+        rate = bound if draw == 0 else -bound if draw == 1 else random_between(&rng, -bound, bound)
+        set_clock(w, &w.members[i], 1 + random_below(&rng, w.profile.clock_offset_max_ns), rate)
         if w.profile.first_start_max_ns:
-            world_schedule(w, w.now_ns + random_below(&chance, w.profile.first_start_max_ns), EV_RESTART, i)
+            world_schedule(w, w.now_ns + random_below(&rng, w.profile.first_start_max_ns), EV_RESTART, i)
         else:
             host_start(w, &w.members[i])
 

@@ -17,7 +17,7 @@ from tenure._core.blob cimport blob_release
 from tenure._core.lease cimport lease_new, lease_release
 from tenure._dev.proof.answers cimport (
     answer_lost_proposals,
-    answer_nobody,
+    break_connections,
     answer_proposals,
     answer_read_state,
     answer_reads,
@@ -139,7 +139,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     cdef Snapshot snapshot
     cdef Snapshot* recovered = NULL
     cdef const Configuration* configuration = &w.configuration
-    cdef Configuration nobody
+    cdef Configuration empty
     if m.retired:
         return False
     raft_default_config(&config)
@@ -154,7 +154,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     config.rate_numerator = w.profile.rate_numerator
     config.rate_denominator = w.profile.rate_denominator
     config.granularity_ns = w.profile.granularity_ns
-    config.seed = random_next(&m.chance)
+    config.seed = random_next(&m.rng)
     config.found_by_all = w.profile.founding != 0
     config.guards_off = w.guards_off
     monitor_restart(w, m)
@@ -168,8 +168,8 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
         w.no_memory = True
         return False
     if m.at >= w.profile.members if config.found_by_all else m.wiped:
-        memset(&nobody, 0, sizeof(nobody))      # a newcomer is told, a founder goes by its settings
-        configuration = &nobody
+        memset(&empty, 0, sizeof(empty))      # a newcomer is told, a founder goes by its settings
+        configuration = &empty
     if m.snapshot != NULL:
         memset(&snapshot, 0, sizeof(snapshot))
         snapshot.index = m.applied = m.snapshot.index
@@ -235,16 +235,16 @@ cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
             m.promise_true_until_ns, w.now_ns + clock_span_to_true(&m.clock, m.raft.promise_until_ns - now))
     survived = disk_crash(w, m, luck)
     world_input(w, INPUT_STOP, m, <int64_t>survived, 0)
-    answer_nobody(w, m)
+    break_connections(w, m)
     host_stop(w, m)
 
 
 cdef void fail_disk(World* w, Member* m) noexcept nogil:
-    """What a sync that failed means: the member answers its callers, withdraws its lease and stops for good."""
+    """Handle a failed sync: the member answers its callers, withdraws its lease and stops permanently."""
     m.disk_fails = False
     count(w, COUNT_DISK_FAILURES)
     raft_fail(m.raft, ERR_INVARIANT)
-    host_crash(w, m, random_next(&m.chance))
+    host_crash(w, m, random_next(&m.rng))
     world_schedule(w, max(m.restart_at_ns, w.now_ns + w.profile.down_min_ns), EV_RESTART, m.at)
 
 
@@ -252,7 +252,7 @@ cdef void host_restart_ticks(World* w, Member* m) noexcept nogil:
     """Ticks follow the member's own clock from now on; those that were missed are gone."""
     m.tick_epoch += 1
     if m.alive and not m.paused and not m.clock.frozen:
-        schedule_tick(w, m, 1 + random_below(&m.chance, w.profile.tick_ns))
+        schedule_tick(w, m, 1 + random_below(&m.rng, w.profile.tick_ns))
 
 
 cdef void schedule_tick(World* w, Member* m, int64_t own_ns) noexcept nogil:
@@ -279,7 +279,7 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
     # H08 off: the pass that the pause interrupted goes on with its old reading for a while.
     stale = 0
     if not guard_on(w.guards_off, GUARD_FRESH_CLOCK):
-        stale = <size_t>random_below(&m.chance, <int64_t>m.deferred.size + 1)
+        stale = <size_t>random_below(&m.rng, <int64_t>m.deferred.size + 1)
     while i < m.deferred.size:      # what is handled may end the process
         m.stale_reading = i < stale
         event = m.deferred.data[i]
@@ -378,7 +378,7 @@ cdef void host_after_input(World* w, Member* m) noexcept nogil:
         return
     if w.profile.pass_max_ns > 0:
         m.pump_scheduled = True
-        event = world_schedule(w, w.now_ns + random_below(&m.chance, w.profile.pass_max_ns), EV_PUMP, m.at)
+        event = world_schedule(w, w.now_ns + random_below(&m.rng, w.profile.pass_max_ns), EV_PUMP, m.at)
         event.incarnation = m.incarnation
     else:
         pump(w, m)
@@ -427,7 +427,7 @@ cdef bint take_ready(World* w, Member* m) noexcept nogil:
 
 
 cdef void pump(World* w, Member* m) noexcept nogil:
-    """Take what the core has ready and set it on its way."""
+    """Take the core's Ready and process it."""
     while m.raft.failed == OK and raft_has_ready(m.raft):
         if not take_ready(w, m):
             return
@@ -472,7 +472,7 @@ cdef void schedule_apply(World* w, Member* m) noexcept nogil:
         return
     m.apply_scheduled = True
     event = world_schedule(
-        w, max(w.now_ns, m.apply_stalled_until_ns) + random_between(&m.chance, w.profile.apply_min_ns, w.profile.apply_max_ns),
+        w, max(w.now_ns, m.apply_stalled_until_ns) + random_between(&m.rng, w.profile.apply_min_ns, w.profile.apply_max_ns),
         EV_APPLY, m.at)
     event.incarnation = m.incarnation
 
@@ -492,8 +492,8 @@ cdef void apply(World* w, Member* m) noexcept nogil:
     batch = m.apply_queue.size
     if batch == 0:
         return
-    if w.profile.apply_max_ns > 0 and random_below(&m.chance, 2):
-        batch = 1 + <size_t>random_below(&m.chance, <int64_t>batch)
+    if w.profile.apply_max_ns > 0 and random_below(&m.rng, 2):
+        batch = 1 + <size_t>random_below(&m.rng, <int64_t>batch)
     if not machine_batch(w, m, m.apply_queue.data, batch):
         w.stopped = True
         return

@@ -1,5 +1,5 @@
-// The records of the linearizability checker and their sort orders. Only what Cython cannot say is here: comparison by
-// lambda and bit scanning. Nothing allocates and nothing throws (std::sort works in place on plain structs).
+// The records of the linearizability checker and their sort orders. Only what Cython cannot express is here: comparison
+// by lambda and bit scanning. Nothing allocates and nothing throws (std::sort works in place on plain structs).
 #pragma once
 #include <algorithm>
 #include <cstddef>
@@ -71,7 +71,7 @@ inline const Seen* find_seen(const Seen* seen, std::size_t count, std::int64_t v
     return at != seen + count && at->value == value ? at : nullptr;
 }
 
-// Equal operations become neighbours, in order of their calls (items are numbered by call).
+// Equal operations become adjacent, in order of their calls (items are numbered by call).
 inline void sort_by_effect(std::uint32_t* order, std::size_t count, const Item* items) noexcept {
     std::sort(order, order + count, [items](std::uint32_t a, std::uint32_t b) {
         if (items[a].kind != items[b].kind) return items[a].kind < items[b].kind;

@@ -1,7 +1,8 @@
-"""The linearizability checker for compiled callers (the simulator's loop): plain integers in, a verdict out.
+"""The linearizability checker for compiled callers (the simulator's loop): plain integers in, a result out.
 
 An operation is eight int64 (`Operation`); an array of them is the history. A value is one int64 word: an integer by
-`integer_word`, an interned text by `text_word`, no value by `word_absent`. Per kind (`out` counts only under STATUS_OK):
+`integer_word`, an interned text as twice its number plus one, no value by `word_absent`.
+Per kind (`out` counts only under STATUS_OK):
 
     OP_SET   arg1 = value written
     OP_GET   out = value or absent
@@ -88,7 +89,7 @@ cdef enum Verdict:
     BAD_INPUT = -1       # Result.operation names the culprit
     NO_MEMORY = -2
 
-# Words that are no value, or no caller's value. `integer_word` and `text_word` never make them.
+# Reserved words, which no integer or text of a caller maps to.
 cdef inline int64_t word_absent() noexcept nogil:
     return LLONG_MIN
 
@@ -102,9 +103,6 @@ cdef inline int64_t word_unnamed() noexcept nogil:
 # Integers must stay within 2^60 on either side, sums of increments included; a history that does not is BAD_INPUT.
 cdef inline int64_t integer_word(int64_t value) noexcept nogil:
     return value * 2
-
-cdef inline int64_t text_word(int64_t number) noexcept nogil:
-    return number * 2 + 1
 
 
 cdef struct Result:

@@ -2,8 +2,9 @@
 
 Each `*_steps` function adds the successors that one rule allows; whatever may happen at some time may happen now, so delay is
 the choice to let something else happen first. A rule names the guard it keeps (`without(w, GAP_...)` is true where the guard is
-missing). The numbers H01 to H31 and "rule n" are those of the lease contract. What the model leaves out only ever forbids:
-pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never make it.
+missing). The numbers H01 to H31 and "rule n" are those of docs/lease-safety.md. What the model leaves out only ever
+forbids: pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never
+make it.
 
 Pure functions over plain structs: any thread, no allocation but the growth of `steps`, whose failure is the return value.
 """
@@ -160,7 +161,7 @@ cdef void extend(const World* w, State* s, int i) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------- roles, promises
 
 cdef void forget_office(const World* w, Member* m) noexcept nogil:
-    """The end of a leadership or a candidacy."""
+    """Reset the state of a leader or a candidate."""
     if m.role == LEADER and not without(w, GAP_H19):
         withdraw(m)
     m.role = FOLLOWER
@@ -490,7 +491,7 @@ cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
     for p in range(w.members):
         if not holds_one(everybody(c), p) and not without(w, GAP_H18_FORGET):
             memset(&m.peers[p], 0, sizeof(Peer))
-    if not is_voter(c, i):      # removed or demoted: no lease and no office (H15)
+    if not is_voter(c, i):      # removed or demoted: no lease, and no longer the leader (H15)
         if not without(w, GAP_H15):
             withdraw(m)
             become_follower(w, m, m.term)
@@ -565,7 +566,7 @@ cdef void timeout_now_steps(const World* w, const State* s, int i, int term, Ste
     cdef State* n
     if not holds_one(s.timeout_now[term - 1], i) or m.role != FOLLOWER:
         return
-    if m.term != term and not without(w, GAP_H03_LATE):     # of a lower term: nothing that it says is worth anything now
+    if m.term != term and not without(w, GAP_H03_LATE):     # a message of a lower term has no effect
         return
     if may_campaign(w, s, i, term):
         n = successor(steps, s, TIMEOUT_NOW, i, term)

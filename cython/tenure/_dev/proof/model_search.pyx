@@ -262,7 +262,7 @@ cdef int fill_orders(int members, Order* orders) noexcept nogil:
 
 
 cdef uint64_t nameless(const Member* m) noexcept nogil:
-    """What tells members apart without naming any: orders that do not sort by it need not be looked at."""
+    """A sort key that distinguishes members without their ids. Orders that do not sort by it can be skipped."""
     cdef uint64_t h
     h = m.term | m.role << 2 | m.voted << 4 | m.cleared << 5 | m.transferring << 6 | m.bound_durable << 7
     h = h << 8 | m.length << 4 | m.commit
@@ -296,7 +296,7 @@ cdef class Search:
     cdef uint64_t expanded, leased
     cdef Invariant broken
     cdef bint no_memory, finished
-    cdef bint torn                      # a state is not what was packed: a fault of this file
+    cdef bint torn                      # a state did not survive packing: a bug in this file
 
     def __cinit__(self, dict world, gaps=(), judged=None, bint symmetry=True):
         memset(&self.w, 0, sizeof(World))
@@ -486,7 +486,7 @@ cdef class Search:
             count -= 1
 
     def advance(self, size_t states):
-        """Expand so many states more, or fewer at the end; whether there is more to do."""
+        """Expand up to this many more states. Returns whether any are left."""
         with nogil:
             self.run(states)
         if self.no_memory:

@@ -1,6 +1,6 @@
 """What must hold at every step, whatever happens.
 
-Leases (the contract's three, at every true instant):
+Leases (checked at every true instant):
     1. never two members with a valid lease;
     2. never an entry of a higher term known to be committed by any member while a lower term's lease is valid;
     3. a valid lease's holder has applied whatever any state machine has applied (hence: acknowledged or shown).

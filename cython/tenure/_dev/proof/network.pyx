@@ -76,20 +76,20 @@ cdef bint recorded_fate(World* w, int32_t from_, int32_t to, const Message* mess
     return True
 
 
-cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message, uint64_t* chance, Fate* fate) noexcept nogil:
+cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message, uint64_t* rng, Fate* fate) noexcept nogil:
     cdef bint held
     if w.calm:
         return False
-    held = random_hit(chance, w.profile.hold_ppm)
-    fate.held_ns = random_below(chance, w.profile.hold_max_ns)
-    if random_hit(chance, w.profile.drop_ppm):
+    held = random_hit(rng, w.profile.hold_ppm)
+    fate.held_ns = random_below(rng, w.profile.hold_max_ns)
+    if random_hit(rng, w.profile.drop_ppm):
         fate.what += FATE_DROPPED
-    if random_hit(chance, w.profile.duplicate_ppm):
+    if random_hit(rng, w.profile.duplicate_ppm):
         fate.what += FATE_DUPLICATED
     if message.type == MSG_TIMEOUT_NOW:
-        held = held or random_below(chance, 100) < w.profile.hold_timeout_now_percent
+        held = held or random_below(rng, 100) < w.profile.hold_timeout_now_percent
     elif message.type == MSG_VOTE_RESP:
-        held = held or random_below(chance, 100) < w.profile.hold_vote_percent
+        held = held or random_below(rng, 100) < w.profile.hold_vote_percent
     if held:
         fate.what += FATE_HELD
     if fate.what == 0:
@@ -107,7 +107,7 @@ cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message
 
 cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
     cdef int32_t to = <int32_t>message.to - 1
-    cdef uint64_t number, chance
+    cdef uint64_t number, rng
     cdef int64_t delay, again
     cdef Fate fate
     count(w, COUNT_MESSAGES)
@@ -124,14 +124,14 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         w.left_ns[m.at][to][message.type] = w.now_ns
         w.left_before[m.at][to][message.type] = 0
     number = w.sent[m.at][to]
-    chance = stream_of(w, STREAM_LINK, (number * MAX_SIM_MEMBERS + <uint64_t>m.at) * MAX_SIM_MEMBERS + <uint64_t>to)
-    delay = random_between(&chance, w.profile.delay_min_ns, w.profile.delay_max_ns)
-    again = random_between(&chance, w.profile.delay_min_ns, w.profile.delay_max_ns)
+    rng = stream_of(w, STREAM_LINK, (number * MAX_SIM_MEMBERS + <uint64_t>m.at) * MAX_SIM_MEMBERS + <uint64_t>to)
+    delay = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
+    again = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
     memset(&fate, 0, sizeof(fate))
     if w.replaying:
         recorded_fate(w, m.at, to, message, &fate)
     else:
-        drawn_fate(w, m.at, to, message, &chance, &fate)
+        drawn_fate(w, m.at, to, message, &rng, &fate)
     if fate.what & FATE_DROPPED or w.blocked_from_ns[m.at][to] <= w.now_ns < w.blocked_until_ns[m.at][to]:
         count(w, COUNT_DROPPED)
         message_release(message)

@@ -1,9 +1,9 @@
 """Watchers, lock holders and tellers of a bank in worlds with a store: what they are told must be the same for all.
 
-    watchers    follow the changes at one member, and go on at another where they had come to: every write that they are
+    watchers    follow the changes at one member, and resume at another: every write that they are
                 told is the same for all of them, none is left out and none comes twice
-    holders     want one lock, which never ends by itself, hold it for a while and give it back, and ask again where they
-                do not know what came of it: never do two hold it, and each later holder gets a
+    holders     want one lock, which never ends by itself, hold it for a while and give it back, and ask again if the
+        outcome is unknown: never do two hold it, and each later holder gets a
                 higher token
     tellers     move money between accounts by transactions, over what they have read at any member: no committed state of
                 any member ever has another total

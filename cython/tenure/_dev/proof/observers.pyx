@@ -40,12 +40,12 @@ cdef enum:
     BANK = 2                    # its database
     ACCOUNTS = 6
     BALANCE = 1000              # of each in the beginning
-    NOBODY = -1                 # in the place of a holder: a teller asks
+    NOBODY = -1                 # instead of a holder's number: the request is a teller's
 
 cdef int64_t ABSENT = INT64_MIN
 
 cdef struct Asked:
-    Completion completion       # first: what comes to it comes to this
+    Completion completion       # must be first: the callback casts it to this struct
     World* world
     const Member* member
     int32_t holder
@@ -84,7 +84,7 @@ cdef void answered(
         return
     mine = &a.world.holders[a.holder]
     mine.asks = False
-    if code == OUTCOME_OK and value != NULL:        # else it asks again: the same of the same holder does no harm
+    if code == OUTCOME_OK and value != NULL:        # otherwise it retries, which is harmless for the same holder
         r.at = value.bytes()
         r.end = r.at + value.size
         r.bad = False
@@ -153,7 +153,7 @@ cdef void holder_step(World* w, Member* m, int32_t at, int64_t now_ns) noexcept 
 # ------------------------------------------------------------------------------------------------------------- watchers
 
 cdef void told(World* w, const Member* m, const Record* record) noexcept nogil:
-    """Versions are the same everywhere: what one watcher was told behind a version all others are told there."""
+    """Versions are the same everywhere, so all watchers must see the same changes for a version."""
     cdef uint64_t said = <uint64_t>crc32c(0, record.entry.data, record.size) << 32 | <uint64_t>(record.behind - record.before)
     while w.told.size <= record.before:
         if not w.told.push(0):
@@ -189,7 +189,7 @@ cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
         told(w, m, &record)
         mine.version = record.behind
     if code == JOURNAL_GONE:
-        mine.member = 0                 # the state was replaced by a snapshot: begin anew
+        mine.member = 0                 # the state was replaced by a snapshot: start again
     record.entry.release()
 
 

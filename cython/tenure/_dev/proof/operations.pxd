@@ -10,5 +10,5 @@ cdef void operation_answer(
     World* w, const Member* m, int64_t operation, uint8_t status, int64_t out, uint8_t attempt=*) noexcept nogil
 # The client learned the outcome, or gave up. False when it no longer waits for this operation.
 cdef bint operation_finish(World* w, int32_t client, int64_t operation, uint8_t status, int64_t out) noexcept nogil
-# Adds a row whose random draws are seeded by `chance`; 0 without memory.
-cdef int64_t operation_open(World* w, int32_t client, uint64_t chance) noexcept nogil
+# Adds a row whose random draws are seeded by `rng`; 0 without memory.
+cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nogil

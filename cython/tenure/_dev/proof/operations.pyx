@@ -28,13 +28,13 @@ from tenure._dev.proof.world cimport (
 )
 
 
-cdef int64_t operation_open(World* w, int32_t client, uint64_t chance) noexcept nogil:
+cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nogil:
     cdef Row row
     memset(&row, 0, sizeof(row))
     row.client = client
     row.call_ns = w.now_ns
     row.status = STATUS_UNKNOWN
-    row.chance = chance
+    row.rng = rng
     if not w.history.push(row):
         w.no_memory = True
         return 0
@@ -48,15 +48,15 @@ cdef int64_t operation_open(World* w, int32_t client, uint64_t chance) noexcept 
 cdef void operation_answer(
         World* w, const Member* m, int64_t operation, uint8_t status, int64_t out, uint8_t attempt=0) noexcept nogil:
     cdef Event* event
-    cdef uint64_t* chance
+    cdef uint64_t* rng
     if operation <= 0 or <size_t>operation > w.history.size:
         return
-    chance = &w.history.data[operation - 1].chance
+    rng = &w.history.data[operation - 1].rng
     w.history.data[operation - 1].member = <int64_t>m.id
-    if random_hit(chance, w.profile.reply_drop_ppm):
+    if random_hit(rng, w.profile.reply_drop_ppm):
         return
     event = world_schedule(
-        w, w.now_ns + random_below(chance, w.profile.client_delay_max_ns), EV_REPLY,
+        w, w.now_ns + random_below(rng, w.profile.client_delay_max_ns), EV_REPLY,
         <int32_t>w.history.data[operation - 1].client)
     event.a = operation
     event.b = out

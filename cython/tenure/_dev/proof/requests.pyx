@@ -134,7 +134,7 @@ cdef bint holds_lease(World* w, Member* m) noexcept nogil:
 
 cdef void lease_read(World* w, Member* m, int64_t operation) noexcept nogil:
     cdef Event* event
-    cdef uint64_t* chance = &w.history.data[operation - 1].chance
+    cdef uint64_t* rng = &w.history.data[operation - 1].rng
     if not holds_lease(w, m):
         count(w, COUNT_FALLBACKS)
         w.history.data[operation - 1].via = VIA_READ_INDEX
@@ -143,10 +143,10 @@ cdef void lease_read(World* w, Member* m, int64_t operation) noexcept nogil:
     count(w, COUNT_LEASE_READS)
     monitor_lease_read(w, m)
     world_trace(w, TRACE_LEASE_READ, m, operation, <int64_t>m.applied)
-    if random_hit(chance, w.profile.read_stall_ppm):
+    if random_hit(rng, w.profile.read_stall_ppm):
         # The reader is descheduled between its check and its read: harmless, the data read later is at or past a legal point.
         count(w, COUNT_STALLED_READS)
-        event = world_schedule(w, w.now_ns + random_below(chance, w.profile.read_stall_max_ns), EV_FINISH_READ, m.at)
+        event = world_schedule(w, w.now_ns + random_below(rng, w.profile.read_stall_max_ns), EV_FINISH_READ, m.at)
         event.incarnation = m.incarnation
         event.a = operation
         return

@@ -1,4 +1,5 @@
-"""The loop of the simulator and its Python edge. `tenure.sim.Simulation` is the friendly face; see docs/simulator.md.
+"""The loop of the simulator and its Python edge. `tenure.sim.Simulation` is the public interface; see
+docs/simulator.md.
 
 One object owns one world; one thread at a time may use it. `run` holds no Python object and no GIL. The same seed, profile
 and guards give the same run, event by event, whether the monitor watches or not.
@@ -112,7 +113,7 @@ VIOLATIONS = {
     13: "a lease read is served where not everything applied elsewhere is applied",
     14: "a read is confirmed at an index below what was applied before it",
     15: "no write ended well for too long",
-    16: "a unit is seen in part",
+    16: "an atomic write is seen in part",
     17: "a watcher was told something else than others, twice, or not at all",
     18: "a lock had two holders, or its token did not rise",
     19: "money came out of nothing, or went there",
@@ -311,7 +312,7 @@ cdef class Simulator:
         return found
 
     def passing_keys(self) -> list:
-        """How many keys every member has of those that live for up to a minute; of worlds with a store."""
+        """The number of keys with a TTL on each member. Only for worlds with a store."""
         cdef int32_t i
         return [decider_passing(&self.world.members[i]) for i in range(self.world.count)]
 
@@ -348,10 +349,6 @@ cdef class Simulator:
     @property
     def now_ns(self) -> int:
         return self.world.now_ns
-
-    @property
-    def open_operations(self) -> int:
-        return self.world.operations_open
 
     def counters(self) -> dict:
         return {name: self.world.counters[i] for i, name in enumerate(COUNTERS)}

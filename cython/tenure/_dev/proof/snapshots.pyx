@@ -1,10 +1,10 @@
 """Snapshots as a host handles them: dumped between two entries, durable a while later, then told to the core, which may send
 them to members whose entries are gone. The host of such a member keeps the core's message back until the file is here, durable
-and loaded; then the core hears of it as if it had just come. A sender that sees no progress begins anew.
+and loaded; then the core hears of it as if it had just come. A sender that sees no progress starts again.
 
 What a snapshot holds follows from its index alone, so the world keeps one copy for all. Two members whose snapshots of
-one index differ have diverged: that is a violation. Unreferenced files are forgotten, but for the latest: a message that
-names a forgotten one is as good as lost.
+one index differ have diverged: that is a violation. Unreferenced files are forgotten, except for the latest: a message
+that names a forgotten one is as good as lost.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -156,7 +156,7 @@ cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
     cdef Message* message = event.message
     if message.snapshot == NULL or find(w, message.snapshot.index) == NULL:
         return False
-    wait = random_between(&m.chance, w.profile.snapshot_transfer_min_ns, w.profile.snapshot_transfer_max_ns)
+    wait = random_between(&m.rng, w.profile.snapshot_transfer_min_ns, w.profile.snapshot_transfer_max_ns)
     event.message = NULL
     later = world_schedule(w, w.now_ns + wait, EV_SNAPSHOT_CAME, m.at)
     later.incarnation = m.incarnation

@@ -1,4 +1,4 @@
-"""State machines that a user wrote in Python, in the place of the registers."""
+"""State machines that a user wrote in Python, instead of the registers."""
 
 from tenure._dev.proof.world cimport Machines
 

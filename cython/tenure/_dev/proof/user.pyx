@@ -1,5 +1,6 @@
-"""The way from a world to the user's Python: each call takes the GIL and asks the bridge, which keeps what was raised and
-answers False. Then the run stops where it is."""
+"""Calls the user's Python code from a simulation. Each call takes the GIL. If the code raises, the bridge keeps the
+exception and returns False, and the run stops.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.string cimport memcpy, memset
@@ -11,7 +12,7 @@ from tenure._dev.proof.world cimport OP_GET, OP_SET, Command, Machines, Row
 
 
 cdef Blob* blob_of(object data) noexcept:
-    """Null when there is none to be had."""
+    """Null if there is no result."""
     cdef bytes held
     if not isinstance(data, bytes):
         return NULL

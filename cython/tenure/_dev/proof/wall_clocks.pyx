@@ -1,8 +1,8 @@
 """Simulates wall clocks that jump, and checks that the group's time ignores them.
 
-A wall clock is true time, a small difference between machines, and a step that stands until the next one. The group's time must
-pass like true time under every leader: as fast as clocks may be off, and behind by what a message may be old when its receiver
-becomes leader.
+A wall clock is true time, a small difference between machines, and an offset that lasts until the next step. The
+group's time must pass like true time under every leader: as fast as clocks may be off, and behind by what a message may
+be old when its receiver becomes leader.
 """
 
 from libc.stdint cimport int64_t, uint64_t

@@ -6,11 +6,11 @@ clock.
 
 Randomness comes from many small splitmix64 streams, each named by what it decides: one of the faults, one of each client,
 each operation, each message of a link, each process. So a decision that is left out of a replay changes what follows from
-it and nothing else. What is worth leaving out is recorded, if asked for: faults (`Fault`), calls (`Call`) and what befell
-messages (`Fate`). A world that was given such a record draws none of these three.
+it and nothing else. What is worth leaving out is recorded, if asked for: faults (`Fault`), calls (`Call`) and what
+happened to messages (`Fate`). A world that was given such a record draws none of these three.
 
 Layers, lowest first: world, monitor, network, operations, stage, evaluator, decider, machine, user, disk, answers, snapshots,
-host, requests, changes, clients and faults, simulator.
+host, requests, membership_faults, clients and faults, simulator.
 """
 
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint64_t, uint8_t
@@ -46,7 +46,6 @@ cdef enum EventKind:
     EV_SNAPSHOT_CAME = 16   # the file behind a message that the host kept back is here, durable and loaded
     EV_SNAPSHOT_WRITTEN = 17        # a = index
     EV_SNAPSHOT_GIVEN_UP = 18       # member = sender, a = receiver, b = index
-    EV_KINDS = 19
 
 cdef enum FaultKind:
     FAULT_PARTITION = 0
@@ -139,7 +138,7 @@ cdef enum CounterKind:
     COUNT_SNAPSHOTS_INSTALLED = 41
     COUNT_LATE_TIMEOUT_NOW = 42     # of a lower term than its receiver's
     COUNT_CHANGES = 43              # of the membership, counted once: by the first member that applies it
-    COUNT_CALMS = 44                # no operation had ended well for so long that the faults paused
+    COUNT_CALMS = 44                # faults paused because no operation had succeeded for too long
     COUNT_LOCKS = 45                # taken
     COUNT_WATCHED = 46              # entries that a watcher was told
     COUNT_MOVED = 47                # sums of money, by transactions
@@ -244,7 +243,7 @@ cdef struct ProfileC:
     int64_t calm_after_ns
     int64_t liveness_ns
     int64_t write_liveness_ns
-    int64_t store                   # the leader decides: the real store and evaluator in the place of the registers
+    int64_t store                   # the leader decides: the real store and evaluator instead of the registers
     int64_t observers               # there are watchers and lock holders, too
     int64_t began_ns                # wall clocks, when the world began
     int64_t wall_step_every_ns      # with a store: how often each is set to another instant; 0: never
@@ -296,7 +295,7 @@ cdef struct Fault:
     int64_t at_ns
     int64_t from_ns         # beginning of a cut network, where it differs
     int64_t until_ns
-    int64_t value           # jump, wait, a random number, or a change of the membership (see changes.pxd)
+    int64_t value           # jump, wait, a random number, or a change of the membership (see membership_faults.pxd)
     int64_t rate_ppm        # of the clock from now on, or after a reboot
     int64_t reading_ns      # of the clock after a reboot; 0 = the machine stays up
     int32_t kind            # FaultKind
@@ -323,7 +322,7 @@ cdef enum FateKind:
     FATE_HELD = 4
 
 cdef struct Fate:
-    # What befell the first message of a type that left on a link at `at_ns` or later, other than the usual delay.
+    # What happened to the first message of a type that left on a link at `at_ns` or later, other than the usual delay.
     int64_t at_ns
     int64_t held_ns
     int32_t nth             # of the messages of this type that left at `at_ns`, from 0
@@ -345,7 +344,7 @@ cdef enum InputKind:
     INPUT_TRANSFER = 8      # a = target
     INPUT_STEP_DOWN = 9
     INPUT_FORGET = 10
-    INPUT_STOP = 11         # a = how many waiting Readys were durable all the same
+    INPUT_STOP = 11         # a = how many waiting Readys were durable anyway
     INPUT_NOTE = 12         # a = index of a snapshot
     INPUT_COMPACT = 13      # a = index
     INPUT_REPORT = 14       # a = peer
@@ -399,7 +398,7 @@ cdef struct Member:
     uint64_t tick_epoch     # older ticks are void
     int64_t pass_now_ns     # own clock at the last input before a pause
 
-    uint64_t chance         # stream of this member's processes: disk, apply, passes
+    uint64_t rng         # stream of this member's processes: disk, apply, passes
     int64_t ticked_ns       # H06 off: what the ticks of this process add up to
 
     # disk: the entries behind `durable_offset`, and a snapshot at or behind it
@@ -472,7 +471,7 @@ cdef struct Client:
     int32_t wrote_at        # id of the member that acknowledged its last write
     int32_t attempts        # of the outstanding operation
     int64_t label           # the client's number in the history
-    uint64_t chance
+    uint64_t rng
     int64_t alarm_ns        # the next one; 0 = none
     bint starting           # its next call is scheduled
 
@@ -489,7 +488,7 @@ cdef struct Row:
     int64_t status
     int64_t via
     int64_t member
-    uint64_t chance         # stream of what becomes of it
+    uint64_t rng         # stream of what becomes of it
 
 cdef struct Machines:
     # A user's state machines in place of the registers. Called with the GIL not held; false = an exception is waiting.
@@ -560,17 +559,17 @@ cdef struct Holder:
     # A client that takes the lock from time to time; see observers.pxd.
     int32_t does
     bint asks                       # a request is under way
-    uint64_t name                   # drawn anew for each time
+    uint64_t name                   # drawn again for each acquisition
     uint64_t token
     int64_t wanted_ns
     int64_t until_ns
 
 cdef struct Watcher:
-    uint64_t version                # everything up to here was told
-    uint64_t member                 # ... at last by this one
+    uint64_t version                # the watcher has seen everything up to here
+    uint64_t member                 # the member that it watched last
     uint64_t incarnation
-    uint64_t at                     # place in its journal
-    bint follows                    # it was told something there: what comes next must join on
+    uint64_t at                     # its position in that member's journal
+    bint follows                    # it has seen a change there, so the next one must follow without a gap
 
 
 cdef struct World:
@@ -597,8 +596,8 @@ cdef struct World:
     int64_t epoch_unknown   # writes in it with unknown outcome
     int64_t operations_wanted
     int64_t operations_open
-    int64_t finished_ns     # true time of the last operation that ended well
-    int64_t written_ns      # and of the last one that wrote
+    int64_t finished_ns     # true time of the last successful operation
+    int64_t written_ns      # true time of the last successful write
     int64_t harmed_ns       # true time of the last fault
     bint calm               # see world_calm
     uint64_t next_read_id
@@ -637,14 +636,14 @@ cdef struct World:
     int64_t highest_told_ns
     Watcher watchers[WATCHERS]
     Blob* transfer                  # a transaction on its way to the leader; null: none
-    Vec[uint64_t] told              # by version: what watchers are told behind it
+    Vec[uint64_t] told              # by version: the changes that watchers see
     bint tracing
     Vec[Trace] trace                # a ring
     uint64_t traced
 
 
 cdef enum:
-    # In the place of a guard: not a guard of anything, but a host's bug that nothing except the bound on liveness can find.
+    # Used like a guard's number, but plants a host bug that only the liveness bound can find.
     PLANTED_LOST_WAKEUP = 40        # the end of a stalled sync is never reported
 
 

@@ -27,7 +27,7 @@ cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_of
     for i in range(w.count):
         w.members[i].id = <uint64_t>i + 1
         w.members[i].at = i
-        w.members[i].chance = stream_of(w, STREAM_MEMBER, <uint64_t>i)
+        w.members[i].rng = stream_of(w, STREAM_MEMBER, <uint64_t>i)
         if i < profile.members:
             w.configuration.voters[i] = <uint64_t>i + 1
             w.configuration.voters_count = i + 1
@@ -35,7 +35,7 @@ cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_of
     for i in range(<int32_t>profile.clients):
         client.target = i % w.count
         client.label = i
-        client.chance = stream_of(w, STREAM_CLIENT, <uint64_t>i)
+        client.rng = stream_of(w, STREAM_CLIENT, <uint64_t>i)
         if not w.clients.push(client):
             w.no_memory = True
     return w

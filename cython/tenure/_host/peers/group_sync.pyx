@@ -25,7 +25,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SETTLE_NS = 500000000
-    CLOSE_ENTRIES = 1000        # a learner is close enough to vote when it lacks at most so many
+    CLOSE_ENTRIES = 1000        # a learner is close enough to vote when it lacks at most this many entries
 
 
 cdef bint is_settled(const Configuration* c) noexcept nogil:

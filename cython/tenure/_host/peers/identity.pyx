@@ -122,5 +122,5 @@ cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t m
     if job.code == STORAGE_OK:
         go_on_as(i, job.member_id, job.start_counter, now_ns)
     else:
-        i.retry_ns = monotonic_ns + RETRY_NS    # the member that refused, or gave the id, says so again
+        i.retry_ns = monotonic_ns + RETRY_NS    # the member that refused, or assigned the id, will repeat that
     snapshot_job_free(job)

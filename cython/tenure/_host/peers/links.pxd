@@ -22,13 +22,13 @@ cdef struct PeerLinks:
     Vec[RosterEntry] given      # the peers' addresses from this member's settings
     Vec[RosterEntry] heard      # the addresses that peers last announced themselves
     Vec[uint64_t] dialled       # the peers that the transport has
-    Vec[Leaving] leaving        # those of them that are in no configuration, not any more or not yet
+    Vec[Leaving] leaving        # peers that are in no configuration: removed, or not added yet
     int64_t tell_at_ns
 
 # After apply: connects to new members, and drops removed ones after a delay. True: there is a change to report.
 cdef bint links_follow(
     PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
-# Now and then: greets the peers anew.
+# Call periodically. Repeats the greeting to the peers.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
 # A peer was reached: send it the greeting and the roster first, because it may not know this host.
@@ -40,7 +40,7 @@ cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
 # Dials a host for a few seconds, to learn its identity.
 cdef void links_meet(
     PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
-# A roster came from `host`, a peer or a stranger; of this member's own group, as far as either has one.
+# A roster came from `host`, a peer or an unknown host. It is of this member's group, if both have a group yet.
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
 # Adds a peer's address from the settings. False without memory.
 cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil

@@ -6,9 +6,8 @@ names it, and for LEAVE_NS more.
 That delay lets a removed member learn of its removal from the append that commits it. A member that is in the roster but
 in no local configuration is connected too: it may be the leader of a host that has just joined or lags far behind.
 
-A peer is looked for in turn where the roster says, where it said itself when it was met last, and where this member's settings
-say. One of these being wrong costs a dial, not the peer: a liar's roster, an address that leads nowhere from here, a file that
-was not changed since.
+A peer is dialled at three addresses in turn: the roster's, the one that it last announced, and the one in this member's
+settings. A wrong one (from a false roster, an unroutable address or an outdated file) costs only one attempt.
 
 A running peer does not notice when its machine gets another address, but its own connections then come from there. So a peer
 that is heard and cannot be reached at its numeric address is also dialled where it calls from. Names are looked up instead.
@@ -27,11 +26,11 @@ from tenure._host.peers.roster cimport (
 )
 from tenure._host.replica cimport Replica
 from tenure._net.connections cimport peer_source_host
-from tenure._net.route cimport ROUTE_PLACES, Destination, Route, route_has
+from tenure._net.route cimport ROUTE_DESTINATIONS, Destination, Route, route_has
 from tenure._net.tcp cimport SocketAddress, tcp_resolve
 from tenure._net.transport cimport (
     PeerStatistics, Transport, transport_add_peer, transport_remove_peer, transport_route, transport_send_data,
-    transport_set_peer_places, transport_statistics,
+    transport_set_peer_destinations, transport_statistics,
 )
 from tenure._raft.types cimport Configuration
 
@@ -50,7 +49,7 @@ cdef struct PeerReport:
     uint16_t host_bytes         # which follow
     uint8_t connected
     uint8_t trouble             # of route.pxd
-    uint8_t belongs             # a configuration here names it, or does not name this host either
+    uint8_t belongs             # a configuration here names it, or names neither it nor this host
     uint8_t unused
 
 
@@ -96,16 +95,16 @@ cdef bint is_dialled(const PeerLinks* n, uint64_t id) noexcept nogil:
     return False
 
 
-cdef uint32_t add_place(Destination* places, uint32_t count, const RosterEntry* entry) noexcept nogil:
+cdef uint32_t add_destination(Destination* destinations, uint32_t count, const RosterEntry* entry) noexcept nogil:
     """Add an address unless it is empty or already listed. Returns the new count."""
-    cdef Destination* place = &places[count]
+    cdef Destination* place = &destinations[count]
     cdef uint32_t i
-    if entry == NULL or entry.address[0] == 0 or count == ROUTE_PLACES:
+    if entry == NULL or entry.address[0] == 0 or count == ROUTE_DESTINATIONS:
         return count
     memset(place, 0, sizeof(Destination))
     roster_split(entry, place.host, &place.port)
     for i in range(count):
-        if places[i].port == place.port and strcmp(places[i].host, place.host) == 0:
+        if destinations[i].port == place.port and strcmp(destinations[i].host, place.host) == 0:
             return count
     return count + 1
 
@@ -119,22 +118,22 @@ cdef const RosterEntry* word_on(const Vec[RosterEntry]* words, uint64_t id) noex
 
 
 cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry, const Destination* source=NULL) noexcept nogil:
-    """What cannot be done now (no memory, an address that is none here) is tried again with the next change."""
-    cdef Destination places[ROUTE_PLACES]
-    cdef uint32_t count = add_place(places, 0, entry)
+    """What fails now (no memory, or an address that is invalid here) is retried at the next change."""
+    cdef Destination destinations[ROUTE_DESTINATIONS]
+    cdef uint32_t count = add_destination(destinations, 0, entry)
     cdef const Route* route
     if count == 0:
         return
-    count = add_place(places, count, word_on(&n.heard, entry.id))
-    count = add_place(places, count, word_on(&n.given, entry.id))
-    if source != NULL and count < ROUTE_PLACES:
-        places[count] = source[0]
+    count = add_destination(destinations, count, word_on(&n.heard, entry.id))
+    count = add_destination(destinations, count, word_on(&n.given, entry.id))
+    if source != NULL and count < ROUTE_DESTINATIONS:
+        destinations[count] = source[0]
         count += 1
     if is_dialled(n, entry.id):
         route = transport_route(t, entry.id)
-        if route != NULL and not route_has(route, places, count):
-            transport_set_peer_places(t, entry.id, places, count)
-    elif n.dialled.reserve(n.dialled.size + 1) and transport_add_peer(t, entry.id, places, count) == 0:
+        if route != NULL and not route_has(route, destinations, count):
+            transport_set_peer_destinations(t, entry.id, destinations, count)
+    elif n.dialled.reserve(n.dialled.size + 1) and transport_add_peer(t, entry.id, destinations, count) == 0:
         n.dialled.push(entry.id)
 
 
@@ -324,13 +323,13 @@ cdef Blob* links_peers(
             route = transport_route(t, n.dialled.data[i])
             if route == NULL or not transport_statistics(t, n.dialled.data[i], &statistics):
                 continue
-            place = &route.met if statistics.connected else &route.places[0].at
+            place = &route.met if statistics.connected else &route.destinations[0].at
             size = <uint16_t>strlen(place.host)
             report.id = n.dialled.data[i]
             report.for_ns = monotonic_ns - statistics.since_ns
             report.connected = statistics.connected
             report.belongs = outside or is_configured(replicas, n.dialled.data[i])
-            report.trouble = 0 if statistics.connected else <uint8_t>route.places[0].trouble
+            report.trouble = 0 if statistics.connected else <uint8_t>route.destinations[0].trouble
             report.port = place.port
             report.host_bytes = size
             memcpy(out.data + out.size, &report, sizeof(report))

@@ -22,24 +22,25 @@ cdef enum Situation:
     BELONGS = 0
     FOUNDS = 1                  # the group is not founded yet, and a founder is missing
     LOST_DISK = 2               # a voter that has neither voted nor stored anything: it waits for a new id
-    OUTSIDE = 3                 # the group began without it, and has not let it in
+    OUTSIDE = 3                 # the group began without it, and has not added it
     REMOVED = 4
-    BEHIND_WORD = 5             # its directory was put back from an older copy
+    BEHIND_WORD = 5             # its directory was restored from an older copy
 
 cdef struct Greeting:
-    # The head of every frame that carries a roster, as it stands in memory.
+    # The header of every frame that carries a roster. It is sent in its memory layout.
     uint32_t group
     uint8_t counted             # Counted
     uint8_t leads               # the greeter leads
     uint8_t blank               # the greeter has neither voted nor stored anything
-    uint8_t kinds               # the highest kind of change that the greeter's state machine knows; 0: as the first build's
+    # The highest kind of change that the greeter's state machine knows; 0: that of the first build.
+    uint8_t kinds
     uint64_t nonce              # of the greeter's group; 0: it has none yet
     uint64_t instance           # of the greeter's process
 
 cdef struct Assignment:
     uint32_t group
     uint32_t unused
-    uint64_t instance           # of the process that it is for
+    uint64_t instance           # the instance of the process that it is meant for
     uint64_t member_id
 
 cdef struct PeerInfo:
@@ -51,7 +52,7 @@ cdef struct PeerInfo:
     Refused there               # why it refused this host last
     int64_t here_ns             # CLOCK_MONOTONIC; a refusal is repeated every second while it applies
     int64_t there_ns
-    int64_t here_since_ns       # when this one was heard of first
+    int64_t here_since_ns       # when this refusal first occurred
     int64_t there_since_ns
 
 cdef struct PeerInfos:

@@ -20,7 +20,7 @@ from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
 
 cdef enum:
-    MOST = 256                  # more are not remembered: strangers may claim any id
+    MOST = 256                  # the most hosts that are recorded: unknown hosts may claim any id
     CHECK_NS = 200000000
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
@@ -128,7 +128,7 @@ cdef bint peer_info_greeted(
     memcpy(&one.greeting, bytes, sizeof(Greeting))
     one.greeted = True
     one.greeted_ns = clock_monotonic_ns()
-    # A blank host that this one's settings name is heard, but no member either before the group has let it in.
+    # A blank host that is named in this one's settings is heard, but is not a member until the group has added it.
     if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_UNKNOWN):
         memset(&refused, 0, sizeof(refused))
         refused.code = REFUSAL_MEMBER
@@ -219,7 +219,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
     for i in range(a.all.size):
         one = &a.all.data[i]
         if blank and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0:
-            outside = True      # refused by a member of a group that began
+            outside = True      # refused by a member of an existing group
         if not one.greeted or one.greeting.nonce == 0:
             continue
         if not blank and one.greeting.nonce != m.raft.group_nonce:
@@ -229,7 +229,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
         removed = removed or one.greeting.counted == AS_REMOVED
         outside = outside or one.greeting.counted == AS_UNKNOWN
     if removed:
-        return REMOVED          # for good: a member that says otherwise has not heard of it
+        return REMOVED          # permanently: a member that disagrees has not heard of the removal yet
     if not blank:
         return BEHIND_WORD if raft_is_behind(m.raft) else BELONGS
     if votes:

@@ -18,7 +18,7 @@ cdef enum RosterCode:
 
 cdef struct RosterEntry:
     uint64_t id
-    uint64_t index              # of the log entry that let the member in; 0 = known from the start
+    uint64_t index              # of the log entry that added the member; 0 = known from the start
     uint64_t start              # the member's start counter, if it announced this address itself; else 0
     char address[ROSTER_ADDRESS_BYTES]      # empty: removed, and its id is never used again
 
@@ -38,7 +38,7 @@ cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil
 # Splits an address that `roster_set` took. `host` has room for ROSTER_ADDRESS_BYTES.
 cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil
 cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil
-# Takes over what is newer in the bytes of another host's roster. Malformed ones change nothing.
+# Merges the newer entries of another host's encoded roster. A malformed roster changes nothing.
 cdef RosterCode roster_merge(Roster* roster, const char* bytes, uint32_t size) noexcept nogil
 cdef void roster_release(Roster* roster) noexcept nogil
 

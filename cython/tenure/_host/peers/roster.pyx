@@ -160,7 +160,7 @@ cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil:
         elif one.context_bytes != 0:
             code = roster_set(roster, one.id, entry.index, 0, one.context, one.context_bytes)
         else:
-            continue        # a promotion: where it is stays as it was
+            continue        # a promotion does not change the address
         worst = max(worst, code)
     return worst
 

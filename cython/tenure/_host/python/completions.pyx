@@ -14,7 +14,7 @@ cdef enum:
 
 
 cdef int check_signals(Waiter* waiter) except -1:
-    """Ctrl-C while waiting: the caller gives up; what has begun goes on."""
+    """Handle Ctrl-C during a wait: the caller gives up, but an operation that has begun continues."""
     if PyErr_CheckSignals() < 0:
         waiter_give_up(waiter)
         waiter_release(waiter)
@@ -57,7 +57,7 @@ cdef class CompletionInbox:
 
     @property
     def capacity(self) -> int:
-        """More submissions than this may not be outstanding at once: a completion must always find room."""
+        """The most submissions that may be outstanding, so that a completion always fits."""
         return INBOX
 
     def drain(self, list finished not None) -> None:

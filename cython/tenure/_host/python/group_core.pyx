@@ -16,7 +16,7 @@ from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.lease cimport Lease, lease_retain
 from tenure._core.posix cimport getpid
 from tenure._host.gauges cimport gauge_get, gauges_copy
-from tenure._host.history cimport history_report
+from tenure._host.timings cimport history_report
 from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
 from tenure._host.peers.roster cimport RosterView
 from tenure._host.python.completions cimport Claim, CompletionInbox, check_signals, take_outcome
@@ -29,13 +29,13 @@ from tenure._raft.types cimport OK
 from tenure.errors import Closed, ForkedProcess, Overloaded
 
 cdef enum:
-    WAIT_SLICE_NS = 50000000    # the main thread looks for signals this often while it waits
+    WAIT_SLICE_NS = 50000000    # the main thread checks for signals this often while it waits
 
 
 cdef Blob* blob_of(bytes data) except NULL:
     cdef Blob* blob
     if len(data) > 0xFFFFFFF0:
-        raise OverflowError("a command of 4 GiB or more")
+        raise OverflowError("a command must be smaller than 4 GiB")
     blob = blob_new(data, len(data))
     if blob == NULL:
         raise MemoryError("no memory for a command")
@@ -111,17 +111,17 @@ cdef class GroupCore:
             submission_free(s)
             waiter_release(waiter)
             waiter_release(waiter)
-            # acquire: `close` says so before it closes the queue
+            # acquire: `close` sets this before it closes the queue
             if self.host.shared.closed.load(memory_order_acquire):
                 raise Closed()
-            raise Overloaded("the host takes no more submissions now", limit="submissions")
+            raise Overloaded("the host accepts no more submissions", limit="submissions")
         return waiter
 
     def call(self, int kind, bytes data, uint64_t argument, int64_t deadline_ns, Lease lease=None) -> tuple | None:
         """Submit and wait without the GIL: (code, index, term, leader, value), or None when the deadline passed first.
 
         What had not begun by then never will, which is an outcome too, OUTCOME_GIVEN_UP.
-        The deadline is an instant of CLOCK_MONOTONIC, negative for none. Ctrl-C ends the wait; the operation goes on.
+        The deadline is an instant of CLOCK_MONOTONIC, negative for none. Ctrl-C ends the wait; the operation continues.
         """
         cdef Waiter* waiter = self.submit(kind, data, argument, None, 0, lease)
         cdef bint certain
@@ -149,7 +149,7 @@ cdef class GroupCore:
         return index if index != 0 else began_ns - clock_monotonic_ns()
 
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
-        """Whether it was answered by then; waits without the GIL. Raised for Ctrl-C, the waiter is given up."""
+        """Wait without the GIL. Returns whether it was answered in time. On Ctrl-C, gives up the waiter and raises."""
         cdef int64_t slice_ns
         cdef int done
         while True:
@@ -165,10 +165,10 @@ cdef class GroupCore:
                 return False
 
     def add_dependent(self, Lease lease not None) -> int:
-        """From the return on, `lease` is withdrawn in the step that withdraws the member's own; returns an outcome's code.
+        """Make `lease` be withdrawn in the same step as the member's own. Returns an outcome code.
 
-        Until as many calls of `drop_dependent`. Unless the member leads, with its lease not withdrawn, `lease` is withdrawn
-        at once. Where the member fails or closes, it is closed.
+        Each call is undone by one call of `drop_dependent`. Unless the member leads, with its lease not withdrawn,
+        `lease` is withdrawn at once. Where the member fails or closes, it is closed.
         """
         return self.call(SUBMIT_ADD_DEPENDENT, None, 0, -1, lease)[0]
 
@@ -211,5 +211,5 @@ cdef class GroupCore:
         return gauges
 
     def history(self) -> dict:
-        """The member's latency histograms and the last lapses of its lease; see `history.pxd`."""
+        """The member's latency histograms and the last lapses of its lease; see `timings.pxd`."""
         return history_report(&self.member.history)

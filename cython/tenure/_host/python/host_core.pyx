@@ -101,7 +101,9 @@ cdef uint64_t random_word() except? 0:
 
 
 class CoreError(Exception):
-    """A failure of opening or running a host: `kind` is "network", "raft", "machine" or "groups"; the rest says more."""
+    """A failure of opening or running a host: `kind` is "network", "raft", "machine" or "groups"; the other fields have
+    the details.
+    """
 
     def __init__(self, kind, code, errno_value=0, path="", offset=0):
         super().__init__(f"{kind} error {code} ({os.strerror(errno_value) if errno_value else 'no errno'}) {path} {offset}")
@@ -123,7 +125,7 @@ os.register_at_fork(after_in_child=_let_go_in_child)
 
 @cython.final
 cdef class HostCore(GroupCore):
-    """A host: its threads, its log on disk, its sockets, and a member of each of its groups; itself that of the first."""
+    """A host: its threads, log, sockets, and one member of each group. It is also the core of the first group's member."""
 
     def __cinit__(self, NativeMachine machine, *, str directory not None, bytes cluster_id not None, uint64_t member_id,
                   dict addresses not None, tuple voters not None, tuple learners not None, dict options not None,
@@ -133,7 +135,7 @@ cdef class HostCore(GroupCore):
             machine: a NativeMachine, or None for one that a `MachineEdge` feeds; with the option `dumps` it takes
                 snapshots.
             addresses: member id -> (host, port) where others reach it, this member included; numeric, or names.
-            voters, learners: the configuration at `base_index`; changes in the log up to there count no more.
+            voters, learners: the configuration at `base_index`; changes in the log up to there are ignored.
             roster: (member id, index of the log, start of the member, b"host:port"), b"" for one that was removed; None:
                 `addresses`.
             listen: (numeric address, port) where this member listens; None: where others reach it.
@@ -144,7 +146,8 @@ cdef class HostCore(GroupCore):
 
         Raises:
             StorageError: the directory cannot be used.
-            CoreError: the address cannot be listened on, the settings contradict each other, or the machine is used up.
+            CoreError: the address cannot be listened on, the settings contradict each other, or the machine was already
+                used.
         """
         cdef RaftConfig raft
         cdef HostConfig config
@@ -216,7 +219,10 @@ cdef class HostCore(GroupCore):
         return 0
 
     cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
-        """Load the newest snapshot that the log joins; the log says that it is committed even where it does not say so."""
+        """Load the newest snapshot that the log continues.
+
+        It counts as committed, even if the log does not record that.
+        """
         cdef StorageError error
         cdef size_t damaged = 0
         cdef int code
@@ -227,7 +233,7 @@ cdef class HostCore(GroupCore):
             raise storage_exception(&error)
         if damaged:
             logger.warning(
-                "member %d: %d damaged snapshots in %s were passed over; it starts at index %d", m.id, damaged,
+                "member %d: %d damaged snapshots in %s were skipped; it starts at index %d", m.id, damaged,
                 os.fsdecode(self.host.directory.path), chosen.index)
         found.hard.commit = max(found.hard.commit, chosen.index)
         m.snapshots.latest = chosen[0]
@@ -247,13 +253,13 @@ cdef class HostCore(GroupCore):
         for id, place in addresses.items():
             address = written(place)
             if id != self.host.peer_links.self_id and not links_give(&self.host.peer_links, id, address, len(address)):
-                raise ValueError(f"{address!r} is no address of member {id}")
+                raise ValueError(f"{address!r} is not a valid address for member {id}")
         if roster is None:
             roster = [(id, 0, 0, written(place)) for id, place in addresses.items() if id != self.host.peer_links.self_id]
         for id, index, start, address in roster:
             code = roster_set(&self.host.peer_links.roster, id, index, start, address, len(address))
             if code == ROSTER_MALFORMED:
-                raise ValueError(f"{address!r} is no address of member {id}")
+                raise ValueError(f"{address!r} is not a valid address for member {id}")
             if code == ROSTER_FULL:
                 raise ValueError("too many members")
         return 0
@@ -317,7 +323,7 @@ cdef class HostCore(GroupCore):
         self.open_state(m, found, &chosen)
         fill_ids(configuration.voters, &configuration.voters_count, voters)
         fill_ids(configuration.learners, &configuration.learners_count, learners)
-        # What a snapshot says of members counts where it is later than the base.
+        # A snapshot's configuration applies if it is later than the base.
         if found.has_snapshot and found.snapshot.index <= base_index:
             found.snapshot.configuration = configuration
         if chosen.index > base_index:
@@ -379,7 +385,7 @@ cdef class HostCore(GroupCore):
         told = written((reached[0], reached[1] or self.port))
         if tells_address and roster_claim(
                 &self.host.peer_links.roster, self.member.id, config.start_counter, told, len(told)) == ROSTER_MALFORMED:
-            raise ValueError(f"{told!r} is no address of this member")
+            raise ValueError(f"{told!r} is not a valid address for this member")
         links_follow(&self.host.peer_links, &self.host.replicas, self.host.transport, clock_monotonic_ns())
         for i in range(self.host.replicas.size):
             replica = &self.host.replicas.data[i]
@@ -456,7 +462,8 @@ cdef class HostCore(GroupCore):
     cdef void let_go(self) noexcept:
         """In a forked child: close what would keep the directory locked and the ports taken after the parent's end.
 
-        Only what never changes while the host lives: the loop may have been at anything else in the moment of the fork.
+        It touches only what never changes while the host runs: the loop may have been modifying anything else at the
+        fork.
         """
         cdef uint32_t i
         # acquire: what was closed before is not closed twice
@@ -494,7 +501,8 @@ cdef class HostCore(GroupCore):
 
     @staticmethod
     def encode_change(list changes not None, int transition, bint single) -> bytes:
-        """A change of membership as the payload of a CHANGE: [(kind, member id, context), ...] in the order that counts.
+        """A change of membership as the payload of a CHANGE: [(kind, member id, context), ...] in the order of their
+        application.
 
         Kinds and transitions are those of `_raft/types.pxd`; `single`: one change that never makes a joint configuration.
         """
@@ -515,7 +523,7 @@ cdef class HostCore(GroupCore):
             change.changes[i].context = context
             change.changes[i].context_bytes = len(context)
         if conf_change_check(&change) != OK:
-            raise ValueError("no change that a group can make")
+            raise ValueError("not a valid membership change")
         encoded = conf_change_encode(&change, &code)
         if encoded == NULL:
             if code != OK:
@@ -526,7 +534,7 @@ cdef class HostCore(GroupCore):
         finally:
             blob_release(encoded)
 
-    def standing(self, int64_t deadline_ns) -> bytes | None:
+    def membership_report(self, int64_t deadline_ns) -> bytes | None:
         """The facts for `tenure.engine.membership_status`. None: the time is up, or the member has stopped."""
         outcome = self.call(SUBMIT_MEMBERSHIP_STATUS, None, 0, deadline_ns)
         return None if outcome is None or outcome[0] != OK else outcome[4]
@@ -536,7 +544,7 @@ cdef class HostCore(GroupCore):
         self.call(SUBMIT_ASSIGN, struct.pack("<IIQQ", self.member.group, 0, instance, member_id), peer, -1)
 
     def meet(self, uint64_t id, bytes address not None, int64_t deadline_ns) -> None:
-        """Dial a host that may become member `id`. Its answer appears in `standing` and `peers`."""
+        """Dial a host that may become member `id`. Its answer appears in `membership_report` and `peers`."""
         self.call(SUBMIT_MEET, address, id, deadline_ns)
 
     def peers(self, int64_t deadline_ns) -> list | None:

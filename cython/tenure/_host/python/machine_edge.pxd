@@ -24,7 +24,7 @@ cdef class MachineEdge:
     cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
     cdef uint64_t first_term
     cdef uint32_t generation        # of the batch that was taken last
-    cdef bint raised                # nothing more of this generation is wanted
+    cdef bint raised                # the rest of this generation is ignored
 
     cdef ApplyBatch* pop(self) noexcept
     cdef Submission* prepare(self, int kind, uint64_t argument) except NULL

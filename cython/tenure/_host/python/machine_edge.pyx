@@ -110,7 +110,7 @@ cdef class SnapshotPieces:
 cdef Blob* blob_of(bytes data) except NULL:
     cdef Blob* blob
     if len(data) > 0xFFFFFFF0:
-        raise OverflowError("an answer of 4 GiB or more")
+        raise OverflowError("an answer must be smaller than 4 GiB")
     blob = blob_new(data, len(data))
     if blob == NULL:
         raise MemoryError("no memory for an answer")
@@ -137,7 +137,7 @@ cdef class MachineEdge:
     # ---- what to do
 
     cdef ApplyBatch* pop(self) noexcept:
-        """The next batch that still counts."""
+        """The next batch of the current generation."""
         cdef ApplyBatch* batch
         while True:
             batch = <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
@@ -180,7 +180,7 @@ cdef class MachineEdge:
             apply_batch_free(batch)
 
     def pieces(self, uint64_t index, uint64_t term) -> SnapshotPieces:
-        """What a RESTORE names."""
+        """The pieces of the snapshot that a RESTORE names."""
         return SnapshotPieces(self, index, term)
 
     # ---- what came of it
@@ -197,7 +197,7 @@ cdef class MachineEdge:
 
     cdef int submit(self, Submission* s) except -1:
         while not host_submit(self.core.host, s):
-            # acquire: `close` says so before it closes the queue
+            # acquire: `close` sets this before it closes the queue
             if self.core.host.shared.closed.load(memory_order_acquire):
                 submission_free(s)
                 return 0
@@ -230,7 +230,7 @@ cdef class MachineEdge:
         self.submit(s)
 
     def went_wrong(self, uint64_t index) -> None:
-        """The machine raised over the command at `index`; 0: over one of several. Its state is not to be relied on."""
+        """Report that the machine raised for the command at `index` (0: for one of several). Its state is unreliable."""
         self.raised = True
         self.submit(self.prepare(SUBMIT_RAISED, index))
 
@@ -256,5 +256,5 @@ cdef class MachineEdge:
         self.submit(s)
 
     def fail(self, int code) -> None:
-        """The machine cannot go on: stop the member."""
+        """The machine cannot continue: stop the member."""
         self.submit(self.prepare(SUBMIT_FAIL, code))

@@ -22,8 +22,9 @@ cdef void snapshots_forget(Member* m) noexcept nogil
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # the same, when it is due
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil
 cdef bint snapshots_is_harmless(int code) noexcept nogil    # failures that cost a snapshot and nothing else
-# Before the member starts: loads the newest snapshot that the log joins into the machine. `chosen` is that one, or the start
-# of the log (index 0) when there is none and the log is whole. `damaged` counts the files passed over. A StorageCode.
+# Before the member starts: loads the newest snapshot that the log continues into the machine. `chosen` is that one, or
+# the start of the log (index 0) when there is none and the log is whole. `damaged` counts the files that were skipped.
+# A StorageCode.
 cdef int snapshots_load(
     Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged,
     StorageError* error) noexcept nogil

@@ -4,11 +4,11 @@ A snapshot is due `every` entries after the last one, or after 64 MiB of command
 dump between two entries; the snapshot thread does the rest. Once the file is durable:
 
     latest = this snapshot, previous = the one before; files older than `previous` are gone
-    the log on disk starts after `previous`: if the newest file turns out damaged, the older one still joins the log
-    the log in memory starts some entries before `latest`: a member that lags a little is sent entries
+    the log on disk starts after `previous`: if the newest file turns out damaged, the older one still connects to the
+    log the log in memory starts some entries before `latest`: a member that lags a little is sent entries
 
 Entries are kept for members that lag less: TRAILING_ENTRIES always, LAG_ENTRIES while an active member needs them, never more
-than 64 MiB of either. More is kept for a member that is at a snapshot: see transfer.pyx.
+than 64 MiB of either. More is kept for a member that is fetching a snapshot: see transfer.pyx.
 
 A snapshot that fails for lack of memory or space is counted and retried later, because the log is complete without it. A
 disk error stops the member, as usual. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
@@ -44,10 +44,10 @@ from tenure._storage.wal cimport RecoveredGroup
 
 cdef enum:
     DUE_BYTES = 64 << 20        # commands applied since the last snapshot
-    TRAILING_ENTRIES = 10000    # kept in memory behind the latest snapshot, at most `every`
+    TRAILING_ENTRIES = 10000    # kept in memory before the latest snapshot, at most `every`
     LAG_ENTRIES = 100000        # kept for an active member
-    KEPT_BYTES = 64 << 20       # of entries kept in memory behind the latest snapshot
-    DROPPED_AT_ONCE = 4096      # entries, or a 32nd of them: each time all that stay are moved
+    KEPT_BYTES = 64 << 20       # of entries kept in memory before the latest snapshot
+    DROPPED_AT_ONCE = 4096      # entries, or a 32nd of them: each drop moves all remaining entries
     RETRY_NS = 2000000000       # after a snapshot that failed
     CHECK_NS = 1000000000        # while entries are kept for an active member
 
@@ -73,7 +73,7 @@ cdef uint64_t needed_by_active(const Member* m) noexcept nogil:
     if m.raft.role == LEADER:
         for i in range(m.raft.progress.size):
             p = &m.raft.progress.data[i]
-            # one whose next entry is gone already is not helped by those behind it
+            # later entries do not help a member whose next entry is already gone
             if p.recent_active and p.state != SNAPSHOT and p.match >= m.raft.log.offset:
                 needed = min(needed, p.match)
     return needed
@@ -95,7 +95,7 @@ cdef uint64_t may_forget(Member* m) noexcept nogil:
     if needed < index:
         index = max(needed, back_from_latest(m, LAG_ENTRIES))
     if m.python.present:
-        index = min(index, m.python.handed)     # a machine that went back is given the rest again
+        index = min(index, m.python.handed)     # a machine that rolled back needs the rest again
     if m.raft.role != LEADER:
         return index
     for i in range(m.transfer.peers.size):
@@ -112,7 +112,7 @@ cdef void snapshots_forget(Member* m) noexcept nogil:
 
 
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
-    """The member that a snapshot is kept for may be gone, and the next snapshot, which would notice it, may be far off."""
+    """The member that entries are kept for may be gone, and the next snapshot, which would notice that, may be far off."""
     if m.snapshots.held_back and monotonic_ns >= m.snapshots.check_ns:
         m.snapshots.check_ns = monotonic_ns + CHECK_NS
         snapshots_forget(m)
@@ -139,7 +139,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     if job == NULL:
         return False
     job.group = m.group
-    job.number = 0              # of no Ready
+    job.number = 0              # it belongs to no Ready
     job.queued_ns = clock_monotonic_ns()
     job.snapshot = <Snapshot*>calloc(1, sizeof(Snapshot))
     if job.snapshot == NULL:
@@ -216,7 +216,7 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
     job.machine = m.machine
     job.snapshot.index = m.raft.log.applied
     memcpy(&job.snapshot.configuration, &m.raft.configuration, sizeof(Configuration))
-    # the older file of two stays, but for one that is damaged
+    # the older of the two files is kept, unless it is damaged
     job.keep_from = m.snapshots.previous.index if m.snapshots.renew else m.snapshots.latest.index
     job.dump = dump
     if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term) or not snapshotter_push(
@@ -245,7 +245,7 @@ cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil:
     if m.raft.failed != OK:
         return False
     if m.snapshots.pinned != 0 and not m.snapshots.running and takes_any(m):
-        unpin(m)                # without memory: the log says so again
+        unpin(m)                # without memory, the log writer asks again
     if due(m) and monotonic_ns >= m.snapshots.retry_ns:
         begin(m, monotonic_ns)
     return m.snapshots.compact_to != 0 and compact_some(m)
@@ -267,7 +267,7 @@ cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexc
 
 
 cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil:
-    """A snapshot of this member's own is done with. Takes over the job."""
+    """Handle a finished snapshot of this member. Takes over the job."""
     cdef int code = job.code
     m.snapshots.running = False
     if code != STORAGE_OK:
@@ -296,7 +296,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
 # -------------------------------------------------------------------------------------------------------------- a start
 
 cdef bint joins(const RecoveredGroup* found, const SnapshotName* name) noexcept nogil:
-    """Whether the recovered log goes on where this snapshot ends."""
+    """Whether the recovered log continues where this snapshot ends."""
     cdef uint64_t base = found.snapshot.index if found.has_snapshot else 0
     if found.has_snapshot and name.index == base:
         return name.term == found.snapshot.term
@@ -335,7 +335,7 @@ cdef int load_file(Member* m, SnapshotSource* source, StorageError* error) noexc
 
 
 cdef int find_left(Member* m, const Directory* directory, StorageError* error) noexcept nogil:
-    """Whether a former process left the beginning of another member's file. A StorageCode."""
+    """Check whether an earlier process left a partly received snapshot file. Returns a StorageCode."""
     cdef Vec[ReceivedName] names
     cdef int code
     memset(&names, 0, sizeof(names))
@@ -383,7 +383,7 @@ cdef int snapshots_load(
             if damaged[0] == 0:
                 memcpy(&newest, error, sizeof(StorageError))
             damaged[0] += 1
-            code = STORAGE_OK   # an older one may join the log
+            code = STORAGE_OK   # an older one may connect to the log
     names.release()
     if code == STORAGE_OK and chosen.index == 0 and found.has_snapshot:
         if newest.code != 0:

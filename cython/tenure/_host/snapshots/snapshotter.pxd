@@ -25,7 +25,7 @@ cdef enum SnapshotJobKind:
     # valid length. Index 0: there is none, and the group's other partial files are removed.
     JOB_RESUME = 5
     JOB_FORGET = 6              # removes what was received of the group. Not given back
-    JOB_IDENTIFY = 7            # the directory says from now on that its host is `member_id`, started `start_counter` times
+    JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
     JOB_NOTE_TIME = 8           # the directory remembers `ahead_ns` of the group (time_note.pxd). Not given back
 
 cdef struct SnapshotJob:
@@ -39,10 +39,10 @@ cdef struct SnapshotJob:
     uint64_t peer
     uint64_t offset
     SnapshotBytes bytes_of
-    bint in_full                # the peer asked by `bytes_of`, and is told it
+    bint in_full                # the peer's request had a `bytes_of`, so the answer has one too
     size_t wanted
     Vec[char] piece
-    void* load                  # whole, sound, and its file durable; owned
+    void* load                  # owned; complete and verified, and its file is durable
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter

@@ -35,7 +35,7 @@ from tenure._storage.snapshot_file cimport (
 from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
-    MAX_JOBS = 1024                 # under way at once: so neither queue is ever full
+    MAX_JOBS = 1024                 # in flight at once, so that neither queue is ever full
     PIECE_BYTES = 256 << 10
     SERVED_FOR_NS = 30000000000     # a file that is not requested for this long is closed
 
@@ -87,7 +87,7 @@ cdef int write_pieces(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* 
             if snapshot_append(sink, piece.data, piece.size) != STORAGE_OK:
                 code = sink.error.code
     piece.release()
-    job.machine.dump_close(job.dump)    # before the sync: what it keeps alive may go
+    job.machine.dump_close(job.dump)    # before the sync, so that the memory that it holds can be freed
     job.dump = NULL
     return STORAGE_OK if code == MACHINE_END else code
 
@@ -215,7 +215,7 @@ cdef int receive(
 
 
 cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
-    """The file that the piece goes into; null: none at that place."""
+    """The file that the piece goes into; null if none is open at that offset."""
     cdef Incoming* found
     cdef size_t i
     for i in range(archive.incoming.size):
@@ -243,7 +243,7 @@ cdef int sound_bytes(
         if job.piece.size == 0:
             break
     snapshot_source_close(source)
-    return STORAGE_OK if code == STORAGE_CORRUPT else code     # which is what the end of a part looks like
+    return STORAGE_OK if code == STORAGE_CORRUPT else code     # a partial file always ends with this error
 
 
 cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
@@ -270,7 +270,7 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
     names.release()
     job.piece.clear()
     if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
-        forget(archive, directory, job.group)   # several, an old one, none that is sound: begin anew
+        forget(archive, directory, job.group)   # several files, an old one or no valid one: start again
     return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
 
 
@@ -286,7 +286,7 @@ cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
 
 cdef int load_received(
         Snapshotter* snapshotter, SnapshotSink* sink, const Directory* directory, SnapshotJob* job) noexcept nogil:
-    """Everything came: read it as a snapshot, and build the state."""
+    """The file is complete: verify it, and build the state."""
     cdef StorageError error
     cdef SnapshotName name = name_of(job)
     cdef SnapshotSource* source = snapshot_check(sink, directory, job.group, &name, &error)

@@ -7,15 +7,15 @@ from tenure._host.snapshots.snapshotter cimport SnapshotJob
 from tenure._raft.types cimport Message, Snapshot
 
 cdef enum:
-    DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, and a piece of a file behind it
+    DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, followed by a piece of a file
 
 cdef enum SnapshotDataKind:
     # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes follows, which identifies the file
     # received so far. Older builds send none, and are answered with DATA_PIECE.
     DATA_ASK = 1
     DATA_PIECE = 2              # bytes from `offset` of a file of `size` bytes
-    DATA_GONE = 3               # there is no such file, or it is of no use any more
-    DATA_PIECE_OF = 4           # the same as DATA_PIECE, but a SnapshotBytes stands before the bytes and says which file it is
+    DATA_GONE = 3               # there is no such file, or it is no longer useful
+    DATA_PIECE_OF = 4           # like DATA_PIECE, but a SnapshotBytes precedes the bytes and identifies the file
 
 cdef struct SnapshotData:
     uint32_t what               # SnapshotDataKind
@@ -28,7 +28,7 @@ cdef struct SnapshotData:
 # The snapshot thread is done with a job of this module. Takes it over. 0, or the code that the member must fail with.
 cdef int transfer_done(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 cdef void transfer_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# Whether a tick would do nothing as things stand.
+# Whether a tick would have nothing to do.
 cdef bint transfer_rest(const Member* m) noexcept nogil
 # A leader says that it has a snapshot for this member. True: the message waits here until a file has come.
 cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns) noexcept nogil

@@ -95,7 +95,7 @@ cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns,
         peer.waiting = True
         peer.offered_ns = monotonic_ns
         if monotonic_ns - peer.heard_ns > KEEP_NS:
-            peer.index = p.pending_snapshot     # whatever it had, it asks for something else now
+            peer.index = p.pending_snapshot     # it now asks for a different snapshot
             peer.bytes = m.snapshots.latest_bytes
     elif monotonic_ns - max(peer.heard_ns, peer.offered_ns) > SILENT_NS:
         peer.waiting = False
@@ -126,7 +126,7 @@ cdef void watch_peers(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept 
 
 cdef void send_data(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, const Vec[char]* piece) noexcept nogil:
-    """What is dropped is asked for again."""
+    """Best effort: a dropped piece is requested again."""
     cdef Heads heads
     cdef uint32_t size = sizeof(SnapshotData)
     heads.head = head[0]
@@ -170,7 +170,7 @@ cdef void send_piece(Member* m, const SnapshotJob* job) noexcept nogil:
 
 
 cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
-    """One piece at a time, and none behind another that has not left yet."""
+    """Serve one piece at a time, and none while the previous one is still queued."""
     cdef PeerStatistics statistics
     return (
         not peer.serving and transport_statistics(m.transport, peer.id, &statistics)
@@ -180,7 +180,7 @@ cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
 
 cdef void serve_piece(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, int64_t monotonic_ns) noexcept nogil:
-    """`bytes_of`: what the peer has the beginning of; null from a member of an older build."""
+    """`bytes_of` identifies the peer's partial file; null from a member of an older build."""
     cdef Progress* p = progress_of(m.raft, to)
     cdef SnapshotPeer* peer = peer_of(m, to)
     cdef SnapshotJob* job
@@ -292,7 +292,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
         return False            # the core sees for itself that there is nothing to install
     if m.machine.load_begin == NULL or t.installing != 0 or (
             t.receiving and message.term < t.held.term):
-        return True             # dropped: what could be installed now?
+        return True             # dropped: nothing could be installed now
     copy = <Snapshot*>malloc(sizeof(Snapshot))
     if copy == NULL:
         return True
@@ -342,7 +342,7 @@ cdef bint begins_or_continues(Member* m, const SnapshotData* head, const Snapsho
             d.bytes_of = bytes_of[0]
             d.received = 0
     elif bytes_of.checksum == 0 and d.bytes_of.size != bytes_of.size:
-        # a sender of an older build, and another file: it does not know that it should begin at the beginning
+        # an older build sends a different file, and does not know that it must start at offset 0
         memset(&d.bytes_of, 0, sizeof(SnapshotBytes))
         d.received = 0
         return False
@@ -360,7 +360,7 @@ cdef void store_piece(
             not t.receiving or t.storing or from_ != t.held.from_ or head.index != t.download.index
             or head.term != t.download.term or head.size != bytes_of.size or head.offset >= head.size or size == 0
             or size > head.size - head.offset or not begins_or_continues(m, head, bytes_of)):
-        return                  # late, or twice: the one that is wanted is on its way or will be asked for again
+        return                  # late or duplicate: the right piece is on its way or will be requested again
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return
@@ -378,7 +378,7 @@ cdef void store_piece(
     job.piece.size = size
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # what was asked for twice came sooner than the last asking says
+        # a piece that was requested twice took longer than the time since the last request
         t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns // 2)
         t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MOST_PATIENCE_NS)
     else:
@@ -404,7 +404,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
     if code != STORAGE_OK:
         snapshots_count_failure(m, monotonic_ns)
         memset(&t.download, 0, sizeof(Download))    # the thread has removed it
-        free_held(t)            # the leader begins anew after a while
+        free_held(t)            # the leader starts again after a while
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
     t.download.received += job.bytes
@@ -449,7 +449,7 @@ cdef void on_gone(Member* m, uint64_t from_, const SnapshotData* head, int64_t m
         return
     forget(m)
     if head.index == t.held.snapshot.index and head.term == t.held.snapshot.term:
-        free_held(t)            # the leader begins anew after a while
+        free_held(t)            # the leader starts again after a while
         return
     choose_download(m)
     ask(m, True, monotonic_ns)
@@ -467,7 +467,7 @@ cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil:
         m.machine.load_close(t.load)
     else:
         job.machine = m.machine
-        job.load = t.load       # with what the machine held before: a lot to free
+        job.load = t.load       # it holds the machine's previous state, which is expensive to free
         discard(m, job)
     t.load = NULL
     t.installing = snapshot.index

@@ -17,7 +17,7 @@ from tenure._store.node cimport Item, Key
 
 
 cdef extern from *:
-    ctypedef long long Wide "__int128"      # holds every sum
+    ctypedef long long Wide "__int128"      # wide enough for every sum
 
 
 cdef enum Action:
@@ -133,7 +133,7 @@ cdef Wide as_number(uint64_t bits, const Field* f) noexcept nogil:
 
 
 cdef bint write_field(Call* c, const Field* f, uint64_t bits) noexcept nogil:
-    """The string reaches so far."""
+    """The string must be long enough."""
     cdef bint refused
     cdef Key value = string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), piece
     cdef uint64_t first = f.offset // 8, last = (f.offset + f.width - 1) // 8, at
@@ -181,7 +181,7 @@ cdef bint run_field(Call* c, const Field* f) noexcept nogil:
 
 
 cdef bint make_room(Call* c, const Vec[Field]* fields, const Item* item) noexcept nogil:
-    """The string reaches to the end of every field that may be written."""
+    """Extend the string to the end of every field that may be written."""
     cdef uint64_t bytes = 0, i
     cdef Key zero
     for i in range(fields.size):

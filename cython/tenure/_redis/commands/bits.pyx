@@ -20,7 +20,7 @@ cdef extern from *:
 
 
 cdef struct Span:
-    # Bits; none when the last is before the first.
+    # A range of bits; empty if the last is before the first.
     int64_t first
     int64_t last
 
@@ -75,7 +75,7 @@ cdef void setbit(Call* c) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- spans
 
 cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
-    """In bits: what the bounds of a span count."""
+    """Parse BYTE or BIT, and return the unit in bits."""
     unit[0] = 1 if is_word(word, b"bit") else 8
     if unit[0] == 1 or is_word(word, b"byte"):
         return True
@@ -107,7 +107,7 @@ cdef uint64_t ones_in(const char* bytes, uint64_t size) noexcept nogil:
 
 
 cdef uint64_t count_ones(Key value, Span span) noexcept nogil:
-    """Whole bytes, without what is outside of the span in the first and the last."""
+    """Count whole bytes, then subtract the bits outside the span in the first and the last."""
     cdef int64_t first = span.first // 8, last = span.last // 8
     cdef uint64_t outside
     if span.first > span.last:
@@ -186,7 +186,7 @@ cdef void bitpos(Call* c) noexcept nogil:
     span = span_of(start, end, unit, value.size)
     found = find_bit(value, span, bit)
     if found < 0 and not bit and c.count < 5 and span.first <= span.last:
-        found = <int64_t>value.size * 8     # the first behind the end
+        found = <int64_t>value.size * 8     # the first bit after the end
     say_integer(c, found)
 
 
@@ -260,6 +260,7 @@ cdef void bitop(Call* c) noexcept nogil:
 declare(b"bitcount", bitcount, -2, FLAG_READ, 1, 1, 1, GROUP_BITMAP, b"2.6.0", b"Counts the bits that are set.")
 declare(b"bitop", bitop, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 2, -1, 1, GROUP_BITMAP, b"2.6.0",
         b"Stores the result of a bitwise operation on strings.")
-declare(b"bitpos", bitpos, -3, FLAG_READ, 1, 1, 1, GROUP_BITMAP, b"2.8.7", b"Finds the first bit that is set, or not.")
+declare(b"bitpos", bitpos, -3, FLAG_READ, 1, 1, 1, GROUP_BITMAP, b"2.8.7", b"Finds the first set or clear bit.")
 declare(b"getbit", getbit, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_BITMAP, b"2.2.0", b"Returns a bit.")
-declare(b"setbit", setbit, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_BITMAP, b"2.2.0", b"Sets a bit and returns the old one.")
+declare(b"setbit", setbit, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_BITMAP, b"2.2.0",
+        b"Sets a bit and returns the old one.")

@@ -21,7 +21,7 @@ NO_NOTE.size = 0
 
 
 cdef void make(Call* c, const char* name, const Key* arguments, uint32_t count) noexcept nogil:
-    """Another command with these arguments, the first of which stands for its name."""
+    """Run another command with these arguments. The first one takes the place of its name."""
     cdef const Key* own_arguments = c.arguments
     cdef uint32_t own_count = c.count
     cdef Key word
@@ -39,7 +39,7 @@ cdef inline bint is_refused(const Call* c, size_t before) noexcept nogil:
 
 
 cdef uint32_t first_with_something(Call* c, uint32_t begin, uint32_t end, Type type, bint* refused) noexcept nogil:
-    """Which of these arguments names a key that there is; `end`: none does."""
+    """The first of these arguments that names an existing key; `end` if none does."""
     cdef uint32_t i
     for i in range(begin, end):
         if not still_lacks(c, c.arguments[i], type) and find_typed(c, c.arguments[i], type, refused) != NULL:
@@ -93,7 +93,7 @@ cdef void bzpopmax(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------- the same and more
 
 cdef void pop_several(Call* c, const char* name) noexcept nogil:
-    """Its arguments are those of the plain form behind the time limit."""
+    """Its arguments are the timeout, followed by those of the non-blocking form."""
     cdef size_t before = c.reply.size
     cdef int64_t timeout_ms, keys
     if not take_patience(c, c.arguments[1], &timeout_ms):
@@ -101,7 +101,7 @@ cdef void pop_several(Call* c, const char* name) noexcept nogil:
     make(c, name, c.arguments + 1, c.count - 1)
     if is_refused(c, before) or not parse_integer(c.arguments[2], &keys):
         return
-    if c.reply.size - before > 5 or c.full or c.lost:       # more than nothing, as either protocol says it
+    if c.reply.size - before > 5 or c.full or c.lost:       # longer than a nil reply in either protocol
         return
     c.reply.size = before
     if not wait_for(c, c.arguments + 3, <uint32_t>keys, timeout_ms, False, NO_NOTE):
@@ -117,7 +117,7 @@ cdef void bzmpop(Call* c) noexcept nogil:
 
 
 cdef void move(Call* c, const char* name) noexcept nogil:
-    """Its arguments are those of the plain form before the time limit."""
+    """Its arguments are those of the non-blocking form, followed by the timeout."""
     cdef bint refused = False
     cdef int64_t timeout_ms
     if not take_patience(c, c.arguments[c.count - 1], &timeout_ms):

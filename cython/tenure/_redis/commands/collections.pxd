@@ -1,4 +1,6 @@
-"""What commands do to a hash, a set or a sorted set in the same way. The first argument is the key."""
+"""What the commands of several collection types do in the same way."""
+
+from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.call cimport Call
 from tenure._store.elements cimport Type
@@ -7,5 +9,8 @@ from tenure._store.elements cimport Type
 cdef void say_elements_count(Call* c, Type type) noexcept nogil
 # HDEL, SREM, ZREM: key element [element ...]
 cdef void remove_elements(Call* c, Type type) noexcept nogil
-# HRANDFIELD, ZRANDMEMBER: key [count [`with_values`]], one element or several, with or without what belongs to them.
+# HRANDFIELD, ZRANDMEMBER: key [count [`with_values`]]. Replies with random elements, optionally with their values.
 cdef void say_random_elements(Call* c, Type type, const char* with_values) noexcept nogil
+# LMPOP, ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position after the last key, where one of the
+# two words is; 0: the reply has the error.
+cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil

@@ -1,10 +1,11 @@
-"""The commands that hashes, sets and sorted sets share: counting, removing and picking random elements."""
+"""The parts of commands that collection types share: counting, removing, picking random elements, and parsing."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 
 from tenure._redis.call cimport (
-    Call, changed, find_typed, is_word, say_array, say_bulk, say_error, say_integer, say_nil, say_syntax, take_integer,
+    Call, changed, find_typed, is_word, parse_integer, say_array, say_bulk, say_error, say_integer, say_nil, say_syntax,
+    take_integer,
 )
 from tenure._redis.encodings.scored cimport member_of, say_scored, score_of
 from tenure._redis.random cimport random_below, sample_ranks
@@ -33,7 +34,8 @@ cdef void remove_elements(Call* c, Type type) noexcept nogil:
             if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[i])):
                 return
             gone += 1
-            item = find_typed(c, c.arguments[1], type, &refused)    # it may have moved, or gone with its last element
+            # It may have moved, or been deleted with its last element.
+            item = find_typed(c, c.arguments[1], type, &refused)
     say_integer(c, gone)
 
 
@@ -93,3 +95,31 @@ cdef void say_random_elements(Call* c, Type type, const char* with_values) noexc
     for i in range(count):
         say_element(c, item, ranks[i], values)
     free(ranks)
+
+
+cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil:
+    cdef int64_t keys
+    cdef uint32_t word
+    count[0] = 1
+    if not parse_integer(c.arguments[1], &keys) or keys < 1:
+        say_error(c, b"ERR numkeys should be greater than 0")
+        return 0
+    if keys > <int64_t>c.count - 3:
+        say_syntax(c)
+        return 0
+    word = 2 + <uint32_t>keys
+    if not is_word(c.arguments[word], one) and not is_word(c.arguments[word], other):
+        say_syntax(c)
+        return 0
+    if c.count == word + 1:
+        return word
+    if c.count == word + 2 or not is_word(c.arguments[word + 1], b"count"):
+        say_syntax(c)
+        return 0
+    if not parse_integer(c.arguments[word + 2], count) or count[0] < 1:
+        say_error(c, b"ERR count should be greater than 0")
+        return 0
+    if c.count > word + 3:
+        say_syntax(c)
+        return 0
+    return word

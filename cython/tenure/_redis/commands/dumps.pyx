@@ -1,4 +1,4 @@
-"""DUMP and RESTORE: a value as bytes that a Redis understands as well (`rdb.pxd`)."""
+"""DUMP and RESTORE: values in the serialisation format of Redis (`rdb.pxd`)."""
 
 from libc.math cimport isnan
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -100,7 +100,7 @@ cdef void dump(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef struct Restoring:
-    # One value is read twice: to see whether it is whole, and then into the key.
+    # A value is read twice: once to validate it, and once to store it.
     Call* call
     Key key
     bint applies
@@ -251,7 +251,7 @@ cdef struct Options:
 
 
 cdef bint take_options(Call* c, Options* o) noexcept nogil:
-    """IDLETIME and FREQ are for evicting, which nothing does here."""
+    """IDLETIME and FREQ are ignored, because nothing is evicted here."""
     cdef uint32_t i = 4
     cdef int64_t ignored
     memset(o, 0, sizeof(Options))
@@ -315,6 +315,6 @@ cdef void restore(Call* c) noexcept nogil:
         c.full = True
 
 
-declare(b"dump", dump, 2, FLAG_READ, 1, 1, 1, GROUP_GENERIC, b"2.6.0", b"Returns a value as bytes for RESTORE.")
+declare(b"dump", dump, 2, FLAG_READ, 1, 1, 1, GROUP_GENERIC, b"2.6.0", b"Serialises a value for RESTORE.")
 declare(b"restore", restore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
-        b"Makes a key from what DUMP returned.")
+        b"Creates a key from the output of DUMP.")

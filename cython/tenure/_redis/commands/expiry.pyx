@@ -40,7 +40,7 @@ cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noex
             return False
         value += c.now_ms
     else:
-        value = max(time_of_date(c, value), <int64_t>1)     # 0 would be no end
+        value = max(time_of_date(c, value), <int64_t>1)     # 0 would mean no expiry
     end_ms[0] = value
     return True
 

@@ -37,7 +37,7 @@ from tenure._store.elements cimport (
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 
 cdef enum:
-    LIBRARY_SIGN = 245          # in front of each in a dump
+    LIBRARY_SIGN = 245          # precedes each library in a dump
     MOST_NAME = 1024
     HAS_DESCRIPTION = 1 << 16   # stored with a function's flags
 
@@ -116,7 +116,7 @@ cdef Function function_of(const Element* element) noexcept nogil:
 
 
 cdef Key lower(Key name, char* into) noexcept nogil:
-    """Cut to what a name may have."""
+    """Convert to lower case, truncated to the longest name."""
     cdef uint32_t i, size = min(name.size, <uint32_t>MOST_NAME)
     for i in range(size):
         into[i] = name.bytes[i] + 32 if c"A" <= name.bytes[i] <= c"Z" else name.bytes[i]
@@ -124,7 +124,7 @@ cdef Key lower(Key name, char* into) noexcept nogil:
 
 
 cdef bint drop_library(Call* c, Key name) noexcept nogil:
-    """With its functions."""
+    """Remove a library and its functions."""
     cdef Element element
     cdef Function f
     cdef Walk walk
@@ -238,7 +238,7 @@ cdef bint put_library(Call* c, Key name, Key sha, Key code) noexcept nogil:
 
 
 cdef int compile_library(Call* c, Interpreter* i, Key sha, Key code, uint32_t body) noexcept nogil:
-    """Its place in the interpreter; -1: the reply says what is wrong."""
+    """Returns its slot in the interpreter; -1: the reply has the error."""
     cdef int script = add_script(i, sha, code, body, 0, True)
     if script < 0 and i.text.size:
         c.lost = c.lost or not reply_error(c.reply, i.text.data, i.text.size)
@@ -395,23 +395,23 @@ cdef void list_(Call* c) noexcept nogil:
 cdef void say_running(Call* c) noexcept nogil:
     cdef Interpreter* i
     cdef uint32_t k
-    if c.beside == NULL:
+    if c.paused_call == NULL:
         say_nil(c)
         return
-    i = <Interpreter*>c.beside.paused
+    i = <Interpreter*>c.paused_call.paused
     say_map(c, 3)
     say_text(c, b"name")
     say_bulk(c, key_of(i.name.data, i.name.size))
     say_text(c, b"command")
-    say_array(c, c.beside.count)
-    for k in range(c.beside.count):
-        say_bulk(c, c.beside.arguments[k])
+    say_array(c, c.paused_call.count)
+    for k in range(c.paused_call.count):
+        say_bulk(c, c.paused_call.arguments[k])
     say_text(c, b"duration_ms")
     say_integer(c, (clock_monotonic_ns() - i.began_ns) // 1000000)
 
 
 cdef void stats(Call* c) noexcept nogil:
-    """The leader's alone to say."""
+    """Only the leader can answer this."""
     say_map(c, 2)
     say_text(c, b"running_script")
     say_running(c)
@@ -436,7 +436,7 @@ cdef void help_(Call* c) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- dumps
 
 cdef void dump(Call* c) noexcept nogil:
-    """As Redis has it: each library's text behind a sign, a version, a checksum."""
+    """In Redis's format: a marker and the text of each library, then a version and a checksum."""
     cdef Element element
     cdef Writing w
     cdef Walk walk
@@ -511,7 +511,7 @@ cdef void restore(Call* c) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- FCALL
 
 cdef int library_of(Call* c, Interpreter* i, const Function* f) noexcept nogil:
-    """Its place in the interpreter, which loads it if it has to."""
+    """The library's slot in the interpreter, which loads it if necessary."""
     cdef int script = find_script(i, f.sha, True)
     cdef Element library
     cdef Key code
@@ -558,19 +558,19 @@ cdef void fcall_ro(Call* c) noexcept nogil:
 declare(b"fcall", fcall, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Calls a function.")
 declare(b"fcall_ro", fcall_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING,
-        b"7.0.0", b"Calls a function that only reads.")
-declare(b"function", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Keeps libraries of functions.")
+        b"7.0.0", b"Calls a read-only function.")
+declare(b"function", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Manages function libraries.")
 declare(b"function|delete", delete, 3, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes a library with its functions.")
 declare(b"function|dump", dump, 2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
-        b"Returns every library in one string.")
+        b"Serialises all libraries.")
 declare(b"function|flush", flush, -2, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes every library.")
 declare(b"function|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Lists the subcommands.")
 declare(b"function|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
-        b"Ends the function that runs.")
+        b"Kills the running function.")
 declare(b"function|list", list_, -2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
-        b"Tells which libraries there are, and their functions.")
+        b"Lists the libraries and their functions.")
 declare(b"function|load", load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Loads a library.")
 declare(b"function|restore", restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,

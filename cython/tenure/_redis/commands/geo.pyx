@@ -185,22 +185,22 @@ cdef enum Order:
     ANY_ORDER, NEAREST, FARTHEST
 
 cdef struct Search:
-    Item* item                  # null: there is nothing
+    Item* item                  # null: the key does not exist
     Place middle
-    double metres               # of the unit
-    double radius               # metres; of a box below 0
+    double metres               # metres per unit
+    double radius               # in metres; negative for a box
     double width
     double height
-    bint placed                 # there is a middle
+    bint placed                 # a centre was given
     bint from_member
-    bint shaped                 # there is a radius, or a box
+    bint shaped                 # a radius or a box was given
     bint distances              # WITHDIST, and so on
     bint places
     bint scores
     Order order
-    bint any                    # the first that are found will do
+    bint any                    # ANY: stop at the first matches
     int64_t limit               # 0: none
-    Key target                  # bytes null: the reply has them
+    Key target                  # null bytes: reply instead of storing
     bint stores_distances
 
 
@@ -251,7 +251,7 @@ cdef bint take_member(Call* c, Key member, Search* s) noexcept nogil:
 
 
 cdef uint32_t take_plain_option(Call* c, uint32_t i, Search* s) noexcept nogil:
-    """How many words it has; 0: it is none of these."""
+    """Parse an option without arguments. Returns its number of words; 0 if it is none of these."""
     cdef Key word = c.arguments[i]
     if is_word(word, b"withdist"):
         s.distances = True
@@ -271,7 +271,7 @@ cdef uint32_t take_plain_option(Call* c, uint32_t i, Search* s) noexcept nogil:
 
 
 cdef bint take_option(Call* c, uint32_t* i, Asked asked, Search* s) noexcept nogil:
-    """One with words behind it; `i` is behind them then."""
+    """Parse an option with arguments, and move `i` past them."""
     cdef bint searches = asked >= SEARCH, boxed = s.shaped and s.radius < 0
     cdef uint32_t at = i[0], left = c.count - at - 1
     cdef Key word = c.arguments[at]
@@ -372,14 +372,14 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 
 cdef bint is_inside(const Search* s, Place place, double* distance) noexcept nogil:
-    cdef Place beside = s.middle
+    cdef Place same_latitude = s.middle
     distance[0] = distance_between(s.middle, place)
     if s.radius >= 0:
         return distance[0] <= s.radius
-    beside.latitude = place.latitude
+    same_latitude.latitude = place.latitude
     return (
         latitude_distance(place.latitude, s.middle.latitude) <= s.height / 2
-        and distance_between(place, beside) <= s.width / 2
+        and distance_between(place, same_latitude) <= s.width / 2
     )
 
 
@@ -497,17 +497,17 @@ cdef void geosearchstore(Call* c) noexcept nogil:
     run(c, SEARCH_STORE)
 
 
-declare(b"geoadd", geoadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Adds places.")
-declare(b"geodist", geodist, -4, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the distance between two places.")
-declare(b"geohash", geohash, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the geohashes of places.")
-declare(b"geopos", geopos, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns where places are.")
+declare(b"geoadd", geoadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Adds locations.")
+declare(b"geodist", geodist, -4, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the distance between two locations.")
+declare(b"geohash", geohash, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the geohashes of locations.")
+declare(b"geopos", geopos, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the coordinates of locations.")
 declare(b"georadius", georadius, -6, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GEO, b"3.2.0",
-        b"Returns or stores the places around a point.")
-declare(b"georadius_ro", georadius, -6, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.10", b"Returns the places around a point.")
+        b"Returns or stores the locations around a point.")
+declare(b"georadius_ro", georadius, -6, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.10", b"Returns the locations around a point.")
 declare(b"georadiusbymember", georadiusbymember, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1,
-        GROUP_GEO, b"3.2.0", b"Returns or stores the places around another one.")
+        GROUP_GEO, b"3.2.0", b"Returns or stores the locations around another one.")
 declare(b"georadiusbymember_ro", georadiusbymember, -5, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.10",
-        b"Returns the places around another one.")
-declare(b"geosearch", geosearch, -7, FLAG_READ, 1, 1, 1, GROUP_GEO, b"6.2.0", b"Returns the places in a circle or a box.")
+        b"Returns the locations around another one.")
+declare(b"geosearch", geosearch, -7, FLAG_READ, 1, 1, 1, GROUP_GEO, b"6.2.0", b"Returns the locations in a circle or a box.")
 declare(b"geosearchstore", geosearchstore, -8, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_GEO, b"6.2.0",
-        b"Stores the places in a circle or a box.")
+        b"Stores the locations in a circle or a box.")

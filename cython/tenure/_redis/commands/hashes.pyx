@@ -65,7 +65,7 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
         if not changed(c, put_element(
                 &c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[i], c.arguments[i + 1])):
             return False
-        item = hash_of(c, &refused)     # it may have another place now
+        item = hash_of(c, &refused)     # it may have moved
     return True
 
 
@@ -208,7 +208,7 @@ cdef void hrandfield(Call* c) noexcept nogil:
 
 
 declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Deletes fields.")
-declare(b"hexists", hexists, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Tells whether a field exists.")
+declare(b"hexists", hexists, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Checks whether a field exists.")
 declare(b"hget", hget, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns the value of a field.")
 declare(b"hgetall", hgetall, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all fields with their values.")
 declare(b"hincrby", hincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0",
@@ -223,6 +223,7 @@ declare(b"hmset", hmset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1,
 declare(b"hrandfield", hrandfield, -2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"6.2.0", b"Returns fields at random.")
 declare(b"hset", hset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Sets fields.")
 declare(b"hsetnx", hsetnx, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0",
-        b"Sets a field when it does not exist.")
-declare(b"hstrlen", hstrlen, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"3.2.0", b"Returns the length of a field's value.")
+        b"Sets a field if it does not exist.")
+declare(b"hstrlen", hstrlen, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"3.2.0",
+        b"Returns the length of a field's value.")
 declare(b"hvals", hvals, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all values.")

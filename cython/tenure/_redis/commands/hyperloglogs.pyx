@@ -1,4 +1,4 @@
-"""PFADD, PFCOUNT and PFMERGE; what lies in their strings is in `hyperloglog.pxd`."""
+"""PFADD, PFCOUNT and PFMERGE. `hyperloglog.pxd` describes the encoding."""
 
 from libc.stdint cimport int64_t, uint32_t, uint8_t
 from libc.string cimport memset
@@ -39,7 +39,7 @@ cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item**
 
 
 cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noexcept nogil:
-    """Into the first key, which `item` is in now."""
+    """Store the registers in the first key, whose current value is `item`."""
     cdef int64_t end_ms = end_of(item) if item != NULL else NEVER
     cdef Vec[char] bytes
     cdef Key value
@@ -55,7 +55,7 @@ cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noe
 
 
 cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* places, uint32_t count) noexcept nogil:
-    """A few registers of a dense string: the log gets these alone, not twelve thousand bytes."""
+    """Update a few registers of a dense string, so that the log gets only those and not all 12 KB."""
     cdef char bytes[3]
     cdef Key piece
     cdef uint32_t i
@@ -128,6 +128,6 @@ cdef void pfmerge(Call* c) noexcept nogil:
 declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
         b"Adds elements to a HyperLogLog.")
 declare(b"pfcount", pfcount, -2, FLAG_READ, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
-        b"Estimates the number of different elements.")
+        b"Estimates the number of distinct elements.")
 declare(b"pfmerge", pfmerge, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
         b"Merges several HyperLogLogs.")

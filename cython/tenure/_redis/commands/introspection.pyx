@@ -100,8 +100,9 @@ cdef void help_(Call* c) noexcept nogil:
     say_help(c)
 
 
-declare(b"object", NULL, -2, 0, 0, 0, 0, GROUP_GENERIC, b"2.2.3", b"Tells how a value is kept.")
-declare(b"object|encoding", encoding, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3", b"Tells how Redis would keep a value.")
+declare(b"object", NULL, -2, 0, 0, 0, 0, GROUP_GENERIC, b"2.2.3", b"Inspects how a value is stored.")
+declare(b"object|encoding", encoding, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3",
+        b"Returns the encoding that Redis would use.")
 declare(b"object|freq", untracked, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"4.0.0", b"Is refused: reads are not tracked.")
 declare(b"object|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"6.2.0", b"Lists the subcommands.")
 declare(b"object|idletime", untracked, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3", b"Is refused: reads are not tracked.")
@@ -128,7 +129,7 @@ cdef void time(Call* c) noexcept nogil:
 
 
 cdef uint64_t bytes_of_elements(Call* c, const Item* item, int64_t samples) noexcept nogil:
-    """Measured on the first of them; 0 samples: on all."""
+    """Estimate from the first `samples` elements; 0: measure all."""
     cdef uint64_t count = elements_count(c.base, item), seen = 0, bytes = 0
     cdef uint64_t most = <uint64_t>(samples if samples else INT64_MAX)
     cdef Element element
@@ -165,5 +166,5 @@ cdef void usage(Call* c) noexcept nogil:
     say_integer(c, <int64_t>bytes)
 
 
-declare(b"memory|usage", usage, -3, FLAG_READ, 2, 2, 1, GROUP_SERVER, b"4.0.0", b"Estimates what a key takes.")
+declare(b"memory|usage", usage, -3, FLAG_READ, 2, 2, 1, GROUP_SERVER, b"4.0.0", b"Estimates a key's memory usage.")
 declare(b"time", time, 1, FLAG_READ | FLAG_FAST, 0, 0, 0, GROUP_SERVER, b"2.6.0", b"Returns the group's date as Unix time.")

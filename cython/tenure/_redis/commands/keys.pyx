@@ -334,13 +334,14 @@ declare(b"pexpiretime", pexpiretime, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_GE
         b"Returns when a key expires, in milliseconds of Unix time.")
 declare(b"pttl", pttl, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
         b"Returns a key's remaining TTL in milliseconds.")
-declare(b"rename", rename, 3, FLAG_WRITE, 1, 2, 1, GROUP_GENERIC, b"1.0.0", b"Gives a key another name.")
+declare(b"rename", rename, 3, FLAG_WRITE, 1, 2, 1, GROUP_GENERIC, b"1.0.0", b"Renames a key.")
 declare(b"renamenx", renamenx, 3, FLAG_WRITE | FLAG_FAST, 1, 2, 1, GROUP_GENERIC, b"1.0.0",
-        b"Gives a key another name when that is free.")
-declare(b"swapdb", swapdb, 3, FLAG_WRITE | FLAG_FAST | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"4.0.0", b"Swaps two databases.")
+        b"Renames a key if the new name does not exist.")
+declare(b"swapdb", swapdb, 3, FLAG_WRITE | FLAG_FAST | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"4.0.0",
+        b"Swaps two databases.")
 declare(b"touch", exists, -2, FLAG_READ | FLAG_FAST, 1, -1, 1, GROUP_GENERIC, b"3.2.1", b"Counts which of the keys exist.")
 declare(b"ttl", ttl, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
         b"Returns a key's remaining TTL in seconds.")
-declare(b"type", type_, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.0.0", b"Returns what kind of value a key has.")
+declare(b"type", type_, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.0.0", b"Returns the type of a key.")
 declare(b"unlink", del_, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, -1, 1, GROUP_GENERIC, b"4.0.0",
         b"Deletes keys; here the same as DEL.")

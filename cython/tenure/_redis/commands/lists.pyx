@@ -10,6 +10,7 @@ from tenure._redis.call cimport (
     find_typed, is_word, parse_integer, peek_key, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_ok,
     say_syntax, say_wrong_arity, take_integer,
 )
+from tenure._redis.commands.collections cimport take_multi_pop
 from tenure._redis.encodings.positions cimport Position, position_between, position_key, position_step
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
@@ -169,7 +170,7 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
         return
     element_at_end(c, item, left, &element)
     value = element.value
-    if value.size > sizeof(copy):       # it lies in the list that it leaves
+    if value.size > sizeof(copy):       # it points into the list that it is removed from
         bytes = <char*>malloc(value.size)
         if bytes == NULL:
             c.full = True
@@ -203,28 +204,12 @@ cdef void rpoplpush(Call* c) noexcept nogil:
 
 
 cdef void lmpop(Call* c) noexcept nogil:
-    cdef int64_t keys, count = 1
-    cdef bint left, refused, counted = False
-    cdef uint32_t i, word
-    if not parse_integer(c.arguments[1], &keys) or keys < 1:
-        say_error(c, b"ERR numkeys should be greater than 0")
+    cdef int64_t count
+    cdef bint left, refused
+    cdef uint32_t i, word = take_multi_pop(c, b"left", b"right", &count)
+    if word == 0:
         return
-    if keys > <int64_t>c.count - 3:
-        say_syntax(c)
-        return
-    word = 2 + <uint32_t>keys
-    if not take_side(c, c.arguments[word], &left):
-        return
-    i = word + 1
-    while i < c.count:
-        if counted or not is_word(c.arguments[i], b"count") or i + 1 == c.count:
-            say_syntax(c)
-            return
-        if not parse_integer(c.arguments[i + 1], &count) or count < 1:
-            say_error(c, b"ERR count should be greater than 0")
-            return
-        counted = True
-        i += 2
+    left = is_word(c.arguments[word], b"left")
     for i in range(2, word):
         if still_lacks(c, c.arguments[i], TYPE_LIST):
             continue
@@ -274,7 +259,7 @@ cdef void lindex(Call* c) noexcept nogil:
 
 
 cdef bint take_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
-    """What two indexes mean for a list of this length; False: nothing."""
+    """Convert two indexes to a range of a list of this length. False if it is empty."""
     cdef int64_t length = <int64_t>length_of(c, item)
     begin = max(begin + length if begin < 0 else begin, <int64_t>0)
     end = min(end + length if end < 0 else end, length - 1)
@@ -362,7 +347,7 @@ cdef void lset(Call* c) noexcept nogil:
 cdef void linsert(Call* c) noexcept nogil:
     cdef bint refused, before = is_word(c.arguments[2], b"before"), found = False
     cdef Item* item
-    cdef Element element, beside
+    cdef Element element, adjacent
     cdef Position position
     cdef Walk w
     if not before and not is_word(c.arguments[2], b"after"):
@@ -384,10 +369,10 @@ cdef void linsert(Call* c) noexcept nogil:
         walk_back(&w)
     else:
         walk_next(&w)
-    found = walk_element(&w, &beside)
+    found = walk_element(&w, &adjacent)
     if not found:
         position_step(element.key, -1 if before else 1, &position)
-    elif not position_between(beside.key if before else element.key, element.key if before else beside.key, &position):
+    elif not position_between(adjacent.key if before else element.key, element.key if before else adjacent.key, &position):
         say_error(c, b"ERR too many elements were inserted at one place: copy the list")
         return
     if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(&position), c.arguments[4])):
@@ -494,7 +479,7 @@ cdef void lpos(Call* c) noexcept nogil:
 
 cdef void count_matches(
         Call* c, const Item* item, bint backwards, int64_t rank, int64_t count, int64_t most, int64_t* matches) noexcept nogil:
-    """How long the reply will be, which stands before it."""
+    """Count the matches first, because the reply begins with their number."""
     cdef int64_t seen = 0
     cdef Element element
     cdef Walk w
@@ -516,29 +501,30 @@ cdef void count_matches(
 
 
 declare(b"lindex", lindex, 3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns an element by its index.")
-declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_LIST, b"2.2.0", b"Inserts an element beside another.")
+declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_LIST, b"2.2.0",
+        b"Inserts an element before or after another.")
 declare(b"llen", llen, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns the length of a list.")
 declare(b"lmove", lmove, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"6.2.0",
         b"Moves an element between two lists.")
 declare(b"lmpop", lmpop, -4, FLAG_WRITE | FLAG_MANY | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_LIST, b"7.0.0",
-        b"Takes elements out of the first list that has any.")
+        b"Pops elements from the first non-empty list.")
 declare(b"lpop", lpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Takes elements out at the left end.")
-declare(b"lpos", lpos, -3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"6.0.6", b"Returns the indexes of equal elements.")
+        b"Pops the first elements.")
+declare(b"lpos", lpos, -3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"6.0.6", b"Returns the indexes of matching elements.")
 declare(b"lpush", lpush, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Adds at the left end.")
+        b"Prepends elements.")
 declare(b"lpushx", lpushx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"2.2.0",
-        b"Adds at the left end of a list that exists.")
+        b"Prepends elements if the list exists.")
 declare(b"lrange", lrange, 4, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns a range of elements.")
-declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Removes equal elements.")
+declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Removes matching elements.")
 declare(b"lset", lset, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Sets an element by its index.")
 declare(b"ltrim", ltrim, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Keeps a range of elements and removes the rest.")
 declare(b"rpop", rpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Takes elements out at the right end.")
+        b"Pops the last elements.")
 declare(b"rpoplpush", rpoplpush, 3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"1.2.0",
         b"Moves the last element to the front of a list.")
 declare(b"rpush", rpush, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Adds at the right end.")
+        b"Appends elements.")
 declare(b"rpushx", rpushx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"2.2.0",
-        b"Adds at the right end of a list that exists.")
+        b"Appends elements if the list exists.")

@@ -2,13 +2,13 @@
 
 TENURE.READ shows keys in order, at one instant, if what its caller has read before is unchanged at that instant: so many
 calls read one state, though no member keeps it for them, and the next call may go to another member. TENURE.CALL has the leader
-evaluate a request in another language: a transaction, the use of a lock, a command that is counted once. TENURE.TAKE waits for
-a lock. What it takes for a client that has gone meanwhile, its member gives back.
+evaluate a request in another language: a transaction, the use of a lock, a deduplicated command. TENURE.TAKE waits for
+a lock. If the client is gone when the lock is granted, its member releases it.
 
     TENURE.READ footprint first end order most
         footprint: as a transaction's request without its writes (_store/transaction.pxd); end "": there is none; order: + or -
         -> keys and values, that of a collection nil; then the version of the state, how many keys there are in this part of it,
-           with those that have ended, and the next key or nil. `most` 0: the version, and how many there are in all
+           with those that have expired, and the next key or nil. `most` 0: the version, and how many there are in all
     TENURE.CHANGES version number first end
         -> version, number, key and value (nil: deleted) of the next committed changes after this place; then the place from
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
@@ -53,14 +53,14 @@ import tenure._store.deduplication  # a leader understands every request of thes
 
 cdef enum:
     PAGE_BYTES = 1 << 20
-    MOST_WORDS = 64             # of a command that is counted once
-    PLAIN = 3                   # protocols above it are not of single commands (request.pxd)
+    MOST_WORDS = 64             # of a deduplicated command
+    PLAIN = 3                   # higher protocol bytes mark transactions and watches (request.pxd)
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef bint is_as_it_was(Call* c, Key footprint) noexcept nogil:
-    """Whether what was read before is the same here; else the reply says so."""
+    """Whether everything that was read before is unchanged. If not, the reply says so."""
     cdef Reader r
     cdef bint changed = False
     cdef uint64_t database
@@ -288,7 +288,7 @@ cdef bint is_simple_command(Reader* r) noexcept nogil:
 
 
 cdef bint may_ask(Key request, bint waits) noexcept nogil:
-    """Whether clients may have this evaluated: nothing of the group's own database, and nothing that asks for more of this."""
+    """Whether clients may have this evaluated. It must not touch the group's own database or nest another such call."""
     cdef Reader r
     cdef char language = request.bytes[0] if request.size else 0
     r.at = request.bytes
@@ -368,20 +368,20 @@ cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
 
 
 cdef void withdraw(Forwarder* f, Blob* withdrawal) noexcept nogil:
-    cdef Caller nobody
-    nobody.waiter = NULL
-    nobody.completion = NULL
-    forwarder_submit(f, withdrawal, &nobody, REPEATABLE)
+    cdef Caller no_caller
+    no_caller.waiter = NULL
+    no_caller.completion = NULL
+    forwarder_submit(f, withdrawal, &no_caller, REPEATABLE)
 
 
 declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
         b"7.0.0",
-        b"A request of tenure's own clients.")
+        b"Runs a request of tenure's own clients.")
 declare(b"tenure.changes", changes, 5, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
-        b"7.0.0", b"Changes of keys, for tenure's own clients.")
+        b"7.0.0", b"Returns changes of keys, for tenure's own clients.")
 declare(b"tenure.locks", list_locks, 1, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
-        b"The locks that are held.")
+        b"Lists the locks that are held.")
 declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
-        b"Keys in order, for tenure's own clients.")
+        b"Returns keys in order, for tenure's own clients.")
 declare(b"tenure.take", take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
-        b"A lock for tenure's own clients, which wait for it.")
+        b"Waits for a lock, for tenure's own clients.")

@@ -1,9 +1,9 @@
-"""What messages are sent to: `kind` of an effect and of a subscription."""
+"""The target of a message: the `kind` of an effect and of a subscription."""
 
 cdef enum Listening:
     TO_CHANNEL = 0
-    TO_SHARD = 1                # a channel of those that Redis Cluster keeps where a key of its name is
-    TO_PATTERN = 2              # of a subscription alone: all channels that fit
-    # Of news within a member alone (connections/tracking.pxd):
+    TO_SHARD = 1                # a shard channel (SSUBSCRIBE)
+    TO_PATTERN = 2              # only for subscriptions: all channels that match
+    # Only for messages within a member (connections/tracking.pxd):
     TO_KEY = 3
     TO_ALL_KEYS = 4

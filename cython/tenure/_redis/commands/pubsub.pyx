@@ -1,5 +1,5 @@
 """PUBLISH and SPUBLISH: messages go through the log, and each member delivers them as it applies them. So a subscriber
-that hears of a change finds it made, at every member."""
+that hears of a change can read it on every member."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

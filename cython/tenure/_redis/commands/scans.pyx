@@ -29,11 +29,11 @@ cdef extern from "<cstdio>" namespace "std" nogil:
     int snprintf(char* into, size_t room, const char* format, ...) noexcept
 
 cdef struct Scan:
-    uint64_t place              # where it goes on; 0: it begins, or is over
-    uint64_t count              # how many are looked at
+    uint64_t place              # the cursor; 0 at the start and at the end
+    uint64_t count              # how many to examine
     Key pattern
     bint any_name               # there is no pattern
-    Key prefix                  # of all that fit
+    Key prefix                  # the common prefix of all matches
     Key type                    # null: any
 
 
@@ -275,11 +275,11 @@ cdef void zscan(Call* c) noexcept nogil:
     scan_elements(c, TYPE_SORTED_SET)
 
 
-declare(b"hscan", hscan, -3, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.8.0", b"Returns the fields of a hash step by step.")
+declare(b"hscan", hscan, -3, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.8.0", b"Iterates over the fields of a hash.")
 declare(b"keys", keys, 2, FLAG_READ | FLAG_DANGEROUS, 0, 0, 0, GROUP_GENERIC, b"1.0.0",
         b"Returns all keys that match a pattern.")
 declare(b"randomkey", randomkey, 1, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"1.0.0", b"Returns a key at random.")
-declare(b"scan", scan, -2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"2.8.0", b"Returns the keys of the database step by step.")
-declare(b"sscan", sscan, -3, FLAG_READ, 1, 1, 1, GROUP_SET, b"2.8.0", b"Returns the members of a set step by step.")
+declare(b"scan", scan, -2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"2.8.0", b"Iterates over the keys of the database.")
+declare(b"sscan", sscan, -3, FLAG_READ, 1, 1, 1, GROUP_SET, b"2.8.0", b"Iterates over the members of a set.")
 declare(b"zscan", zscan, -3, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"2.8.0",
-        b"Returns the members of a sorted set step by step.")
+        b"Iterates over the members of a sorted set.")

@@ -2,7 +2,8 @@
 next leader has it.
 
     scripts     those of SCRIPT LOAD: until SCRIPT FLUSH
-    evaluated   those that EVAL met: so many, then one of them goes for each that comes. Programs that write a new script for
+    evaluated   those from EVAL: a limited number, then each new one evicts another. Programs that write a new script
+        for
                 every call would fill the state otherwise
 """
 
@@ -63,7 +64,7 @@ cdef bint text_in_state(Call* c, Key sha, Key* text) noexcept nogil:
 
 
 cdef bint is_in_state(Call* c, Script* script) noexcept nogil:
-    """Without a search, as long as the group's own database is what it was at the last one."""
+    """Skips the lookup if the group's own database has not changed since the last one."""
     cdef uint64_t digest = c.root.databases[<int>OWN_DATABASE].digest
     cdef Key text
     if script.known != digest or digest == 0:
@@ -74,7 +75,7 @@ cdef bint is_in_state(Call* c, Script* script) noexcept nogil:
 
 
 cdef bint make_place(Call* c) noexcept nogil:
-    """For one that is evaluated."""
+    """Make room for one more script from EVAL."""
     cdef Item* item = key_find(c.base, c.root, OWN_DATABASE, EVALUATED)
     cdef uint64_t count = elements_count(c.base, item) if item != NULL else 0
     cdef Element element
@@ -118,7 +119,7 @@ cdef bint take_flags(Call* c, Key words, uint32_t* flags) noexcept nogil:
 
 
 cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexcept nogil:
-    """Of a script that begins with `#!lua flags=...`; `body`: where the line ends. False: the reply says what is wrong."""
+    """Parse a script's `#!lua flags=...` line. `body`: where the line ends. False: the reply has the error."""
     cdef const char* end
     cdef const char* at
     cdef Key word
@@ -148,7 +149,7 @@ cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexc
 
 
 cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil:
-    """Its place in the interpreter; -1: the reply says what is wrong."""
+    """Returns its slot in the interpreter; -1: the reply has the error."""
     cdef uint32_t flags, body
     cdef int script
     if not take_heading(c, text, &flags, &body):
@@ -287,17 +288,18 @@ cdef void help_(Call* c) noexcept nogil:
 declare(b"eval", eval_, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Runs a script.")
 declare(b"eval_ro", eval_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
-        b"Runs a script that only reads.")
+        b"Runs a read-only script.")
 declare(b"evalsha", evalsha, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING,
-        b"2.6.0", b"Runs a script that is known, by its SHA1.")
+        b"2.6.0", b"Runs a cached script by its SHA1.")
 declare(b"evalsha_ro", evalsha_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING,
-        b"7.0.0", b"Runs a known script that only reads.")
-declare(b"script", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0", b"Keeps scripts.")
+        b"7.0.0", b"Runs a cached read-only script by its SHA1.")
+declare(b"script", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0", b"Manages the script cache.")
 declare(b"script|exists", exists, -3, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
-        b"Tells which scripts are known.")
-declare(b"script|flush", flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0", b"Forgets every script.")
+        b"Checks which scripts are cached.")
+declare(b"script|flush", flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+        b"Empties the script cache.")
 declare(b"script|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"5.0.0", b"Lists the subcommands.")
 declare(b"script|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
-        b"Ends the script that runs.")
+        b"Kills the running script.")
 declare(b"script|load", load, 3, FLAG_MANY | FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
-        b"Makes a script known, and returns its SHA1.")
+        b"Caches a script, and returns its SHA1.")

@@ -200,7 +200,7 @@ cdef void spop(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------- combinations
 
 cdef struct Sets:
-    # What a combination is made of; null: an empty set.
+    # One operand of a combination; null: an empty set.
     Vec[Item*] items
     uint32_t first              # where the walk begins
 
@@ -239,13 +239,13 @@ cdef bint in_any(Call* c, const Sets* sets, uint32_t begin, uint32_t end, Key me
 
 
 cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[Key]* found) noexcept nogil:
-    """How many members there are, up to `limit`; they go into `found`, unless that is null. They lie in the sets."""
+    """Count the members up to `limit`, and add them to `found` unless that is null. They point into the sets."""
     cdef uint64_t count = 0
     cdef uint32_t i, last = 1
     cdef Element element
     cdef Walk w
     cdef bint belongs
-    if how == INTERSECTION:     # the smallest is walked, and every other one asked
+    if how == INTERSECTION:     # walk the smallest set, and look its members up in the others
         for i in range(<uint32_t>sets.items.size):
             if sets.items.data[i] == NULL:
                 return 0
@@ -374,21 +374,22 @@ cdef void sintercard(Call* c) noexcept nogil:
 
 declare(b"sadd", sadd, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SET, b"1.0.0", b"Adds members.")
 declare(b"scard", scard, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SET, b"1.0.0", b"Counts the members.")
-declare(b"sdiff", sdiff, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the members that no other set has.")
+declare(b"sdiff", sdiff, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the difference of sets.")
 declare(b"sdiffstore", sdiffstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the members that no other set has.")
-declare(b"sinter", sinter, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the members that all sets have.")
+        b"Stores the difference of sets.")
+declare(b"sinter", sinter, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the intersection of sets.")
 declare(b"sintercard", sintercard, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SET, b"7.0.0",
-        b"Counts the members that all sets have.")
+        b"Counts the members of the intersection of sets.")
 declare(b"sinterstore", sinterstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the members that all sets have.")
-declare(b"sismember", sismember, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SET, b"1.0.0", b"Tells whether a member exists.")
+        b"Stores the intersection of sets.")
+declare(b"sismember", sismember, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SET, b"1.0.0", b"Checks whether a member exists.")
 declare(b"smembers", smembers, 2, FLAG_READ, 1, 1, 1, GROUP_SET, b"1.0.0", b"Returns all members.")
-declare(b"smismember", smismember, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SET, b"6.2.0", b"Tells which members exist.")
-declare(b"smove", smove, 4, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 2, 1, GROUP_SET, b"1.0.0", b"Moves a member to another set.")
-declare(b"spop", spop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SET, b"1.0.0", b"Takes members out at random.")
+declare(b"smismember", smismember, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SET, b"6.2.0", b"Checks which members exist.")
+declare(b"smove", smove, 4, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 2, 1, GROUP_SET, b"1.0.0",
+        b"Moves a member to another set.")
+declare(b"spop", spop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SET, b"1.0.0", b"Pops random members.")
 declare(b"srandmember", srandmember, -2, FLAG_READ, 1, 1, 1, GROUP_SET, b"1.0.0", b"Returns members at random.")
 declare(b"srem", srem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SET, b"1.0.0", b"Removes members.")
-declare(b"sunion", sunion, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the members that any set has.")
+declare(b"sunion", sunion, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the union of sets.")
 declare(b"sunionstore", sunionstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the members that any set has.")
+        b"Stores the union of sets.")

@@ -38,7 +38,7 @@ cdef struct Source:
 cdef struct Sources:
     Vec[Source] sets
     Aggregate aggregate
-    bint scores                 # the reply has them
+    bint scores                 # WITHSCORES
     uint64_t limit              # of a count
 
 cdef extern from "<algorithm>" namespace "std" nogil:
@@ -125,7 +125,7 @@ cdef bint take_options(Call* c, uint32_t i, Combination how, Purpose purpose, So
 
 
 cdef bint take_sources(Call* c, uint32_t begin, Combination how, Purpose purpose, Sources* s) noexcept nogil:
-    """Behind `begin`, where their number stands. False: the reply says why."""
+    """Parse the sources, whose count is the argument `begin`. False: the reply has the error."""
     cdef char text[128]
     cdef int64_t count
     if not take_integer(c, c.arguments[begin], &count):
@@ -153,7 +153,7 @@ cdef inline Scored scored_in(const Item* item, const Element* element) noexcept 
 
 cdef inline double weighted(double score, double weight) noexcept nogil:
     score *= weight
-    return 0 if isnan(score) else score         # infinite, and weighs nothing
+    return 0 if isnan(score) else score         # an infinite score with weight 0
 
 
 cdef inline double aggregated(Aggregate how, double a, double b) noexcept nogil:
@@ -191,7 +191,7 @@ cdef bint is_in_result(Call* c, const Sources* s, Combination how, Scored* one) 
 
 
 cdef void merge(Vec[Scored]* found, Aggregate how) noexcept nogil:
-    """Members that are equal become one. The smallest set's score comes first, as in Redis: sums of floats depend on it."""
+    """Merge equal members. The smallest set's score comes first, as in Redis: sums of floats depend on it."""
     cdef uint64_t i, kept = 0
     sort_members(found.data, found.data + found.size, by_member)
     for i in range(found.size):
@@ -204,7 +204,7 @@ cdef void merge(Vec[Scored]* found, Aggregate how) noexcept nogil:
 
 
 cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
-    """How many members there are, up to the limit; they go into `found`, unless that is null."""
+    """Count the members up to the limit, and add them to `found` unless that is null."""
     cdef uint64_t count = 0, i
     cdef Element element
     cdef Scored one
@@ -288,16 +288,16 @@ cdef void zintercard(Call* c) noexcept nogil:
 
 
 declare(b"zdiff", zdiff, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
-        b"Returns the members that no other set has.")
+        b"Returns the difference of sets.")
 declare(b"zdiffstore", zdiffstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_SORTED_SET,
-        b"6.2.0", b"Stores the members that no other set has.")
+        b"6.2.0", b"Stores the difference of sets.")
 declare(b"zinter", zinter, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
-        b"Returns the members that all sets have.")
+        b"Returns the intersection of sets.")
 declare(b"zintercard", zintercard, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"7.0.0",
-        b"Counts the members that all sets have.")
+        b"Counts the members of the intersection of sets.")
 declare(b"zinterstore", zinterstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_SORTED_SET,
-        b"2.0.0", b"Stores the members that all sets have.")
+        b"2.0.0", b"Stores the intersection of sets.")
 declare(b"zunion", zunion, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
-        b"Returns the members that any set has.")
+        b"Returns the union of sets.")
 declare(b"zunionstore", zunionstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_SORTED_SET,
-        b"2.0.0", b"Stores the members that any set has.")
+        b"2.0.0", b"Stores the union of sets.")

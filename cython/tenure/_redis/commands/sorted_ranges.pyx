@@ -1,4 +1,4 @@
-"""Ranges of sorted sets. Whatever they are asked for by (rank, score or member), they are an interval of ranks."""
+"""Ranges of sorted sets. Every range, whether by rank, score or member, is converted to an interval of ranks."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
@@ -39,11 +39,11 @@ cdef extern from *:
     bint read_bound(const char* text, size_t size, double* value) noexcept nogil
 
 cdef enum:
-    SCANNED_MEMBERS = 128       # Redis searches a sorted set of up to so many members from one end
+    SCANNED_MEMBERS = 128       # Redis searches a sorted set of up to this many members from one end
 
 cdef enum RangeBy:
     BY_RANK, BY_SCORE, BY_MEMBER
-    BY_WORD                     # an option says so
+    BY_WORD                     # an option selects the kind of range
 
 cdef enum Direction:
     FORWARD, BACKWARD, AS_SAID
@@ -53,7 +53,7 @@ cdef struct Bound:
     int64_t rank                # may count from the end
     double score
     Key member
-    int32_t beyond              # of members: -1 is before all, 1 behind all
+    int32_t beyond              # for a member bound: -1 is before all, 1 after all
 
 cdef struct Range:
     RangeBy by
@@ -117,7 +117,7 @@ cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint
     walk_element(&w, &first)
     memcpy(bytes.data, first.key.bytes, SCORE_BYTES)
     memcpy(bytes.data + SCORE_BYTES, bound.member.bytes, bound.member.size)
-    bytes.data[SCORE_BYTES + bound.member.size] = 0     # with it, the least key that is above
+    bytes.data[SCORE_BYTES + bound.member.size] = 0     # with a zero byte appended, it is the smallest greater key
     key.bytes = bytes.data
     key.size = SCORE_BYTES + bound.member.size + behind
     rank = elements_below(c.base, item, key)
@@ -311,7 +311,7 @@ cdef void store_range(Call* c, const Item* item, Ranks ranks) noexcept nogil:
 
 
 cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) noexcept nogil:
-    """`source`: the argument with the key, behind which the bounds stand. It is the second where the range is stored."""
+    """`source` is the position of the key, which the bounds follow. It is the second argument if the range is stored."""
     cdef bint refused, stores = source == 2
     cdef Options o
     cdef Range range_
@@ -368,7 +368,7 @@ cdef void zrevrangebylex(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------ counts and removals
 
 cdef bint take_ranks(Call* c, RangeBy by, Ranks* ranks) noexcept nogil:
-    """Of the key and the bounds behind it. False: the reply is an error."""
+    """Parse the key and the bounds after it. False: the reply is an error."""
     cdef bint refused
     cdef Range range_
     cdef Item* item
@@ -423,8 +423,10 @@ cdef void zremrangebylex(Call* c) noexcept nogil:
     remove_range(c, BY_MEMBER)
 
 
-declare(b"zcount", zcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0", b"Counts a range of scores.")
-declare(b"zlexcount", zlexcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9", b"Counts a range of members.")
+declare(b"zcount", zcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+        b"Counts the members between two scores.")
+declare(b"zlexcount", zlexcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
+        b"Counts the members between two members.")
 declare(b"zrange", zrange, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns a range of members.")
 declare(b"zrangebylex", zrangebylex, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Returns the members between two members.")

@@ -9,7 +9,7 @@ cdef struct Adding:
     bint xx
     bint gt
     bint lt
-    bint changes                # CH: those with a new score count as well
+    bint changes                # CH: also count the members whose score changed
     bint increments
 
 # Performs ZADD on the first argument's sorted set, and replies.

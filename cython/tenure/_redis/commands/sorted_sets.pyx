@@ -11,7 +11,7 @@ from tenure._redis.call cimport (
     is_word, parse_integer, say_array, say_bulk, say_error, say_float, say_integer, say_nil, say_nil_array, say_syntax,
     take_float,
 )
-from tenure._redis.commands.collections cimport remove_elements, say_elements_count, say_random_elements
+from tenure._redis.commands.collections cimport remove_elements, say_elements_count, say_random_elements, take_multi_pop
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
@@ -29,7 +29,7 @@ cdef inline Item* sorted_set_of(Call* c, bint* refused) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- adding
 
 cdef uint32_t take_adding(Call* c, Adding* how) noexcept nogil:
-    """Where the scores begin."""
+    """Parse the options, and return the position of the first score."""
     cdef uint32_t i = 2
     cdef Key word
     while i < c.count:
@@ -68,12 +68,12 @@ cdef bint adding_fits(Call* c, const Adding* how, uint32_t begin) noexcept nogil
 
 cdef enum Outcome:
     LEFT_ALONE, SAME, UPDATED, ADDED
-    NO_NUMBER                   # the sum is none
+    NO_NUMBER                   # the sum is NaN
     NO_ROOM
 
 
 cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) noexcept nogil:
-    """`score`: what is asked for, then what the member has."""
+    """`score` is the requested score on entry, and the member's score on return."""
     cdef bint refused
     cdef Element element
     cdef Item* item = sorted_set_of(c, &refused)
@@ -280,31 +280,13 @@ cdef void zpopmax(Call* c) noexcept nogil:
 
 
 cdef void zmpop(Call* c) noexcept nogil:
-    cdef int64_t keys, count = 1
-    cdef bint highest, refused, counted = False
+    cdef int64_t count
+    cdef bint highest, refused
     cdef Item* item
-    cdef uint32_t i, word
-    if not parse_integer(c.arguments[1], &keys) or keys < 1:
-        say_error(c, b"ERR numkeys should be greater than 0")
+    cdef uint32_t i, word = take_multi_pop(c, b"min", b"max", &count)
+    if word == 0:
         return
-    if keys > <int64_t>c.count - 3:
-        say_syntax(c)
-        return
-    word = 2 + <uint32_t>keys
     highest = is_word(c.arguments[word], b"max")
-    if not highest and not is_word(c.arguments[word], b"min"):
-        say_syntax(c)
-        return
-    i = word + 1
-    while i < c.count:
-        if counted or not is_word(c.arguments[i], b"count") or i + 1 == c.count:
-            say_syntax(c)
-            return
-        if not parse_integer(c.arguments[i + 1], &count) or count < 1:
-            say_error(c, b"ERR count should be greater than 0")
-            return
-        counted = True
-        i += 2
     for i in range(2, word):
         if still_lacks(c, c.arguments[i], TYPE_SORTED_SET):
             continue
@@ -321,22 +303,22 @@ cdef void zmpop(Call* c) noexcept nogil:
 
 
 declare(b"zadd", zadd, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
-        b"Adds members, or gives them other scores.")
+        b"Adds members, or updates their scores.")
 declare(b"zcard", zcard, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Counts the members.")
 declare(b"zincrby", zincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
         b"Adds to the score of a member.")
 declare(b"zmpop", zmpop, -4, FLAG_WRITE | FLAG_MANY | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"7.0.0",
-        b"Takes members out of the first sorted set that has any.")
+        b"Pops members from the first non-empty sorted set.")
 declare(b"zmscore", zmscore, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0",
         b"Returns several members' scores.")
 declare(b"zpopmax", zpopmax, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"5.0.0",
-        b"Takes out the members with the highest scores.")
+        b"Pops the members with the highest scores.")
 declare(b"zpopmin", zpopmin, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"5.0.0",
-        b"Takes out the members with the lowest scores.")
+        b"Pops the members with the lowest scores.")
 declare(b"zrandmember", zrandmember, -2, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0", b"Returns members at random.")
 declare(b"zrank", zrank, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
-        b"Returns how many members come before one.")
+        b"Returns the rank of a member, from the lowest score.")
 declare(b"zrem", zrem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Removes members.")
 declare(b"zrevrank", zrevrank, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
-        b"Returns how many members come after one.")
+        b"Returns the rank of a member, from the highest score.")
 declare(b"zscore", zscore, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns the score of a member.")

@@ -1,7 +1,7 @@
 """SORT: sorts the elements of a list, set or sorted set, optionally by and with the values of other keys.
 
 A pattern stands for a value: `#` is the element itself; otherwise its first `*` is replaced by the element, which gives the
-name of a string, or with `->field` behind it of a field in a hash.
+name of a string, or with `->field` after it of a field in a hash.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -38,9 +38,9 @@ NOTHING.size = 0
 cdef struct Options:
     bint backward
     bint as_text                # ALPHA
-    bint as_it_is               # BY something that is the same for all
+    bint as_it_is               # BY a pattern without `*`: do not sort
     Key by                      # bytes null: the elements themselves
-    Key target                  # the same: the reply has them
+    Key target                  # null bytes: reply instead of storing
     int64_t offset
     int64_t limit               # below 0: none
     Vec[Key] get
@@ -85,7 +85,7 @@ cdef bint take_options(Call* c, bint stores, Options* o) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------- patterns
 
 cdef bint split_field(Key* key, Key* field) noexcept nogil:
-    """Cuts `->field` off what stands behind the star."""
+    """Split `->field` off the part after the star."""
     cdef uint32_t i
     for i in range(2, key.size):
         if key.bytes[i - 2] == c"-" and key.bytes[i - 1] == c">":
@@ -172,7 +172,7 @@ cdef bint gather(Call* c, const Item* item, Vec[Sorted]* all) noexcept nogil:
 
 
 cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
-    """False: something is to be a number and is none."""
+    """False: a value that must be a number is not one."""
     cdef Sorted* one
     cdef uint64_t i
     for i in range(all.size):
@@ -186,7 +186,7 @@ cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
 
 cdef bint put_in_order(Call* c, const Item* item, Options* o, Vec[Sorted]* all) noexcept nogil:
     if o.as_it_is and o.target.bytes != NULL and item != NULL and item.type == TYPE_SET:
-        o.as_it_is = False      # what is stored has an order that means something
+        o.as_it_is = False      # a stored result needs a defined order
         o.as_text = True
         o.by.bytes = NULL
     if not o.as_it_is:

@@ -1,4 +1,4 @@
-"""Consumer groups: made and removed by XGROUP; XACK, XPENDING, XCLAIM and XAUTOCLAIM for what was delivered."""
+"""Consumer groups: XGROUP manages them; XACK, XPENDING, XCLAIM and XAUTOCLAIM handle delivered entries."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -198,7 +198,7 @@ cdef bint open_pending(Call* c, Stream* s, Group* group) noexcept nogil:
 
 
 cdef void say_holders(Call* c, const Stream* s, const Group* group) noexcept nogil:
-    """Consumers that hold something, and how much."""
+    """Reply with the consumers that have pending entries, and their counts."""
     cdef RecordKey prefix = group_key(CONSUMER_RECORD, group.number), held
     cdef size_t begin = c.reply.size
     cdef uint64_t count, found = 0
@@ -328,7 +328,7 @@ cdef struct Claim:
     int64_t deliveries          # below 0: one more than before
     bint forced
     bint only_ids
-    Id last                     # the group has read at least so far
+    Id last                     # LASTID: the group has read at least up to here
 
 
 cdef bint take_number(Call* c, uint32_t at, const char* otherwise, int64_t* value) noexcept nogil:
@@ -339,7 +339,7 @@ cdef bint take_number(Call* c, uint32_t at, const char* otherwise, int64_t* valu
 
 
 cdef bint take_claim(Call* c, uint32_t i, Claim* claim) noexcept nogil:
-    """XCLAIM's options, behind the ids."""
+    """Parse XCLAIM's options, which follow the ids."""
     cdef char text[256]
     cdef Key word
     cdef bint timed = False
@@ -376,7 +376,7 @@ cdef bint take_claim(Call* c, uint32_t i, Claim* claim) noexcept nogil:
             return False
         i += 1
     if not timed or not 0 <= claim.delivered_ms <= c.now_ms:
-        claim.delivered_ms = c.now_ms       # an instant that cannot be is no reason to fail
+        claim.delivered_ms = c.now_ms       # an impossible time is not an error
     return True
 
 
@@ -534,18 +534,20 @@ cdef void xautoclaim(Call* c) noexcept nogil:
 
 
 declare(b"xack", xack, -4, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
-        b"Acknowledges entries that a consumer was given.")
+        b"Acknowledges delivered entries.")
 declare(b"xautoclaim", xautoclaim, -6, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"6.2.0",
-        b"Gives a consumer entries that others have held for long.")
+        b"Claims idle pending entries for a consumer.")
 declare(b"xclaim", xclaim, -6, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
-        b"Gives a consumer entries that others hold.")
-declare(b"xgroup", NULL, -2, 0, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Makes and removes consumer groups.")
-declare(b"xgroup|create", create, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Makes a group.")
+        b"Claims pending entries for a consumer.")
+declare(b"xgroup", NULL, -2, 0, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Manages consumer groups.")
+declare(b"xgroup|create", create, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0",
+        b"Creates a group.")
 declare(b"xgroup|createconsumer", createconsumer, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"6.2.0",
-        b"Makes a consumer.")
+        b"Creates a consumer.")
 declare(b"xgroup|delconsumer", delconsumer, 5, FLAG_WRITE | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0",
-        b"Removes a consumer with what it holds.")
+        b"Removes a consumer and its pending entries.")
 declare(b"xgroup|destroy", destroy, 4, FLAG_WRITE | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Removes a group.")
 declare(b"xgroup|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
-declare(b"xgroup|setid", setid, -5, FLAG_WRITE, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Sets what a group has read last.")
-declare(b"xpending", xpending, -3, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Tells what is delivered and not acknowledged.")
+declare(b"xgroup|setid", setid, -5, FLAG_WRITE, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Sets a group's last delivered id.")
+declare(b"xpending", xpending, -3, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+        b"Lists the entries that are delivered but not acknowledged.")

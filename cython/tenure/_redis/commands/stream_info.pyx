@@ -1,4 +1,4 @@
-"""XINFO. A stream lies in a tree of its own kind here: what Redis says of its radix tree is said of that."""
+"""XINFO. The fields about Redis's radix tree describe the tree that holds the stream here."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf

@@ -6,7 +6,7 @@ from tenure._store.elements cimport Element
 
 
 cdef bint deleted_behind(const Stream* s, Id id) noexcept nogil:
-    """Whether an entry behind `id`, or that one, may have been deleted from the middle."""
+    """Whether the entry `id` or a later one may have been deleted from the middle."""
     cdef Element first
     return (
         not id_is_zero(s.head.deleted) and entry_at_end(s, False, &first)

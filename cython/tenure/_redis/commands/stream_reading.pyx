@@ -1,4 +1,4 @@
-"""XREAD and XREADGROUP: what is new in several streams, or what a consumer was given and has not acknowledged."""
+"""XREAD and XREADGROUP: read new entries of several streams, or a consumer's pending entries."""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -29,12 +29,12 @@ cdef struct Reading:
     Key group                   # bytes null: not given
     Key consumer
     uint64_t limit              # entries of each stream
-    uint32_t keys               # the argument where they begin
+    uint32_t keys               # the position of the first key
     uint32_t streams
 
 cdef struct Place:
     Id behind
-    bint fresh                  # `>`: what no consumer of the group was given
+    bint fresh                  # `>`: entries that were never delivered to the group
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -160,7 +160,7 @@ cdef bint has_more(const Stream* s, Id behind) noexcept nogil:
 
 
 cdef void say_stream(Call* c, Key key) noexcept nogil:
-    """Its entries follow."""
+    """Begin a stream's part of the reply. Its entries follow."""
     if c.protocol != 3:
         say_array(c, 2)
     say_bulk(c, key)
@@ -180,7 +180,7 @@ cdef void say_new(const Stream* s, Id first, uint64_t limit) noexcept nogil:
 
 
 cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const Reading* r) noexcept nogil:
-    """What the group has not read goes to a consumer, and is pending from now on."""
+    """Deliver the group's unread entries to a consumer, and mark them as pending."""
     cdef RecordKey prefix = kind_key(ENTRY_RECORD), key
     cdef Id id = group.last
     cdef Pending pending
@@ -208,7 +208,7 @@ cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const Readi
 
 
 cdef bint say_held(Stream* s, const Group* group, const Consumer* consumer, Id first, uint64_t limit) noexcept nogil:
-    """What a consumer holds, which counts as another delivery."""
+    """Reply with a consumer's pending entries, which counts as another delivery."""
     cdef RecordKey held = consumer_key(HELD_RECORD, group.number, consumer.number), key = held_key(
         group.number, consumer.number, first)
     cdef uint64_t count = min(records_below(s, &held) + records_count(s, &held) - records_below(s, &key), limit)
@@ -272,7 +272,7 @@ cdef void read_stream(Call* c, const Reading* r, const Place* place, Key key, ui
 
 
 cdef void wait(Call* c, const Reading* r, const Vec[Place]* places) noexcept nogil:
-    """For what comes behind these places, whatever `$` will mean by then."""
+    """Block for entries after these ids, so that `$` keeps its current meaning."""
     cdef Key note
     note.bytes = <const char*>places.data
     note.size = <uint32_t>(places.size * sizeof(Place))
@@ -344,6 +344,6 @@ cdef void xreadgroup(Call* c) noexcept nogil:
 
 
 declare(b"xread", xread, -4, FLAG_READ | FLAG_BLOCKING | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_STREAM, b"5.0.0",
-        b"Returns what is new in several streams.")
+        b"Reads new entries from several streams.")
 declare(b"xreadgroup", xreadgroup, -7, FLAG_WRITE | FLAG_BLOCKING | FLAG_MANY | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_STREAM,
-        b"5.0.0", b"Gives new entries, or those it has not acknowledged, to a consumer.")
+        b"5.0.0", b"Reads new or pending entries for a consumer of a group.")

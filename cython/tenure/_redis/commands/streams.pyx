@@ -20,7 +20,7 @@ from tenure._store.elements cimport Element, Walk, walk_back, walk_next, walk_se
 from tenure._store.node cimport Key
 
 cdef enum:
-    TRIMMED_AT_ONCE = 10000     # where `~` allows to leave some
+    TRIMMED_AT_ONCE = 10000     # the most entries that one trim with `~` removes
 
 
 # ------------------------------------------------------------------------------------------------------------ trimming
@@ -38,7 +38,7 @@ cdef struct Trim:
 
 
 cdef bint take_trim(Call* c, uint32_t* at, Trim* trim) noexcept nogil:
-    """MAXLEN or MINID, where it stands; `at` is at its last word then."""
+    """Parse MAXLEN or MINID at `at`, and leave `at` on its last word."""
     cdef bint by_length = is_word(c.arguments[at[0]], b"maxlen")
     cdef Key next = c.arguments[at[0] + 1]
     if trim.by != BY_NOTHING:
@@ -83,7 +83,7 @@ cdef bint trim_fits(Call* c, Trim* trim) noexcept nogil:
 
 
 cdef int64_t trimmed(Stream* s, const Trim* trim) noexcept nogil:
-    """How many entries went. `~` allows to keep more, and needs not: entries go one by one here."""
+    """Returns how many entries were removed. `~` may keep more, but need not: entries are removed one by one here."""
     cdef int64_t excess = 0, gone = 0
     cdef RecordKey key
     cdef Element element
@@ -130,7 +130,7 @@ cdef void xtrim(Call* c) noexcept nogil:
 cdef struct Adding:
     Trim trim
     bint only_there             # NOMKSTREAM
-    bint chosen                 # there is an id, or half of one
+    bint chosen                 # an id was given, at least its first half
     bint any_sequence           # it is ms-*
     Id id
 
@@ -145,7 +145,7 @@ cdef bint take_new_id(Call* c, Key text, Adding* a) noexcept nogil:
 
 
 cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
-    """Where the id stands; 0: the reply says what is wrong."""
+    """Parse the options, and return the position of the id; 0: the reply has the error."""
     cdef uint32_t i = 2
     cdef Key word
     memset(a, 0, sizeof(Adding))
@@ -169,7 +169,7 @@ cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
 
 
 cdef bint choose_id(const Stream* s, const Adding* a, Id* id) noexcept nogil:
-    """False: it would not come behind all others."""
+    """False: the id would not be greater than all others."""
     id[0] = a.id
     if not a.chosen:
         id[0] = id_of(<uint64_t>date_of_time(s.call, s.call.now_ms), 0)
@@ -308,7 +308,7 @@ cdef void xdel(Call* c) noexcept nogil:
 cdef struct Setting:
     Id last
     Id deleted
-    int64_t added               # below 0: as it is
+    int64_t added               # negative: unchanged
 
 
 cdef bint take_setting(Call* c, Setting* to) noexcept nogil:
@@ -361,11 +361,12 @@ cdef void xsetid(Call* c) noexcept nogil:
             say_ok(c)
 
 
-declare(b"xadd", xadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Adds an entry.")
+declare(b"xadd", xadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+        b"Adds an entry.")
 declare(b"xdel", xdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Deletes entries.")
 declare(b"xlen", xlen, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Counts the entries.")
 declare(b"xrange", xrange_, -4, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Returns a range of entries.")
 declare(b"xrevrange", xrevrange, -4, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Returns a range of entries backwards.")
 declare(b"xsetid", xsetid, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STREAM, b"5.0.0",
-        b"Sets the id behind which new entries come.")
+        b"Sets the last id of a stream.")
 declare(b"xtrim", xtrim, -4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Removes the oldest entries.")

@@ -43,12 +43,12 @@ cdef struct Options:
     bint get
     bint keep                   # KEEPTTL
     bint persist
-    ExpiryWord ends             # ... and the argument behind it
+    ExpiryWord ends             # the expiry option; its argument is next
     uint32_t end_at
 
 
 cdef bint take_options(Call* c, uint32_t i, bint sets, Options* o) noexcept nogil:
-    """Of SET and GETEX. Words first, as Redis does: an instant that is none is found later."""
+    """Parse the options of SET and GETEX. As in Redis, syntax errors are reported before an invalid time."""
     cdef Key word
     memset(o, 0, sizeof(Options))
     while i < c.count:
@@ -266,7 +266,7 @@ cdef void setrange(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ numbers
 
 cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) noexcept nogil:
-    """`end_ms` comes as the expiry for a key without one, and leaves as the key's. False: an error was replied, or no room."""
+    """`end_ms` is the default expiry on entry, and the key's on return. False: an error was replied, or no room."""
     cdef char text[32]
     cdef bint refused
     cdef Item* item = find_typed(c, key, TYPE_STRING, &refused)
@@ -362,7 +362,8 @@ declare(b"decr", decr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_ST
 declare(b"decrby", decrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Subtracts from an integer.")
 declare(b"get", get, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Returns a string.")
-declare(b"getdel", getdel, 2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"6.2.0", b"Returns a string and deletes its key.")
+declare(b"getdel", getdel, 2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"6.2.0",
+        b"Returns a string and deletes its key.")
 declare(b"getex", getex, -2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"6.2.0",
         b"Returns a string and sets its TTL.")
 declare(b"getrange", getrange, 4, FLAG_READ, 1, 1, 1, GROUP_STRING, b"2.4.0", b"Returns a part of a string.")
@@ -372,18 +373,19 @@ declare(b"incr", incr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_ST
 declare(b"incrby", incrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Adds to an integer.")
 declare(b"incrbyfloat", incrbyfloat, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.6.0",
         b"Adds to a number.")
-declare(b"mget", mget, -2, FLAG_READ | FLAG_FAST, 1, -1, 1, GROUP_STRING, b"1.0.0", b"Returns several strings of one instant.")
+declare(b"mget", mget, -2, FLAG_READ | FLAG_FAST, 1, -1, 1, GROUP_STRING, b"1.0.0", b"Returns several strings atomically.")
 declare(b"mset", mset, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 2, GROUP_STRING, b"1.0.1",
         b"Sets several strings at once.")
 declare(b"msetnx", msetnx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 2, GROUP_STRING, b"1.0.1",
-        b"Sets several strings when none of their keys exists.")
+        b"Sets several strings if none of their keys exists.")
 declare(b"psetex", psetex, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.6.0",
         b"Sets a string and its TTL in milliseconds.")
 declare(b"set", set_, -3, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Sets a string.")
-declare(b"setex", setex, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.0.0", b"Sets a string and its TTL in seconds.")
+declare(b"setex", setex, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.0.0",
+        b"Sets a string and its TTL in seconds.")
 declare(b"setnx", setnx, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
-        b"Sets a string when its key does not exist.")
-declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Writes over a part of a string.")
+        b"Sets a string if its key does not exist.")
+declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Overwrites a part of a string.")
 declare(b"strlen", strlen_, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Returns the length of a string.")
 declare(b"substr", getrange, 4, FLAG_READ, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Returns a part of a string; GETRANGE by its old name.")

@@ -1,4 +1,4 @@
-"""LCS: the longest common subsequence of two strings, by the table of all beginnings' (Wagner and Fischer, 1974)."""
+"""LCS: the longest common subsequence of two strings, by dynamic programming (Wagner and Fischer, 1974)."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
@@ -17,7 +17,7 @@ cdef enum:
     MOST_CELLS = 1 << 27        # of the table: 512 MiB
 
 cdef struct Run:
-    # What both have in one piece.
+    # A contiguous match of the two strings.
     uint32_t a
     uint32_t b
     uint32_t size
@@ -67,7 +67,7 @@ cdef void fill(uint32_t* table, Key a, Key b) noexcept nogil:
 
 
 cdef bint trace(const uint32_t* table, Key a, Key b, Vec[Run]* runs) noexcept nogil:
-    """The way back through the table: pieces from the last to the first."""
+    """Trace back through the table, from the last match to the first."""
     cdef uint64_t width = <uint64_t>b.size + 1
     cdef uint32_t i = a.size, j = b.size
     cdef Run run

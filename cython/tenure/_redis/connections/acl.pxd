@@ -1,4 +1,4 @@
-"""ACL: users, their rights, and how they are changed. Functions of the table of operations (operator_commands.pyx)."""
+"""The ACL command: users and their permissions. These functions are rows of the table in operator_commands.pyx."""
 
 from libc.stdint cimport uint32_t
 

@@ -39,7 +39,7 @@ cdef bint is_default_missing(Key users) noexcept nogil:
 
 
 cdef bint copy_users(ClientSide* s, Vec[char]* into) noexcept nogil:
-    """All lines, with one for `default` in any case. False without memory."""
+    """Copy all user lines, always including one for `default`. False without memory."""
     cdef const char* free_line = b"user default on nopass ~* &* +@all\n"
     cdef int32_t slot
     cdef uint64_t version
@@ -119,7 +119,7 @@ cdef bint read_user(ClientSide* s, Key name, User* into, bint* enough) noexcept 
 
 
 cdef bint tell_words(Vec[char]* out, const User* u, const char* marks) noexcept nogil:
-    """Those of the line that begin with one of the marks, as one text."""
+    """Reply with the line's words that begin with one of the marks, as one string."""
     cdef Vec[char] text
     cdef Key line, word
     cdef bint enough = True
@@ -211,7 +211,7 @@ cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t co
 
 cdef bint send_atomic_write(
         ClientSide* s, Client* c, const char* name, const Key* arguments, uint32_t count) noexcept nogil:
-    """Everything behind ACL and its subcommand, under another name."""
+    """Send the arguments after ACL and its subcommand to the leader, under an internal command name."""
     cdef Key* words = <Key*>malloc((count - 1) * sizeof(Key))
     cdef bint enough
     if words == NULL:

@@ -24,12 +24,12 @@ cdef enum:
 
 # ---- the book
 
-cdef RosterCode book_claim(PlaceBook* b, const char* address, size_t size) noexcept nogil:
+cdef RosterCode book_claim(AddressBook* b, const char* address, size_t size) noexcept nogil:
     b.revision += 1
     return roster_claim(&b.own, ANY_ID, 0, address, size)
 
 
-cdef void book_greet(const PlaceBook* b, Transport* t, uint32_t kind, uint64_t peer) noexcept nogil:
+cdef void book_greet(const AddressBook* b, Transport* t, uint32_t kind, uint64_t peer) noexcept nogil:
     cdef Vec[char] bytes
     memset(&bytes, 0, sizeof(bytes))
     if roster_encode(&b.own, &bytes):
@@ -37,14 +37,14 @@ cdef void book_greet(const PlaceBook* b, Transport* t, uint32_t kind, uint64_t p
     bytes.release()
 
 
-cdef size_t heard_at(const PlaceBook* b, uint64_t id) noexcept nogil:
+cdef size_t heard_at(const AddressBook* b, uint64_t id) noexcept nogil:
     cdef size_t at = 0
     while at < b.heard.size and b.heard.data[at].id != id:
         at += 1
     return at
 
 
-cdef void book_data(PlaceBook* b, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
+cdef void book_data(AddressBook* b, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
     cdef size_t at = heard_at(b, peer)
     cdef RosterEntry word
     cdef Roster told
@@ -67,14 +67,14 @@ cdef void book_data(PlaceBook* b, uint64_t peer, const char* bytes, uint32_t siz
     roster_release(&told)
 
 
-cdef void book_release(PlaceBook* b) noexcept nogil:
+cdef void book_release(AddressBook* b) noexcept nogil:
     roster_release(&b.own)
     b.heard.release()
 
 
 # ---- tables
 
-cdef const RosterEntry* entry_of(const PlaceBook* b, const Member* m, uint64_t id) noexcept nogil:
+cdef const RosterEntry* entry_of(const AddressBook* b, const Member* m, uint64_t id) noexcept nogil:
     cdef size_t at
     if id == m.id:
         return roster_find(&b.own, ANY_ID)
@@ -87,19 +87,19 @@ cdef bint is_connected(const Member* m, uint64_t id) noexcept nogil:
     return id == m.id or (transport_statistics(m.transport, id, &statistics) and statistics.connected)
 
 
-cdef Blob* places_new(const PlaceBook* b, const Member* m) noexcept nogil:
+cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil:
     cdef size_t members = m.raft.progress.size, i
-    cdef uint32_t size = <uint32_t>(sizeof(Places) + members * sizeof(Place))
+    cdef uint32_t size = <uint32_t>(sizeof(AddressTable) + members * sizeof(MemberAddress))
     cdef Blob* blob = blob_new(NULL, size)
     cdef const Configuration* configuration = &m.raft.configuration
     cdef const RosterEntry* entry
-    cdef Places* table
+    cdef AddressTable* table
     cdef int32_t k
-    cdef Place* place
+    cdef MemberAddress* place
     if blob == NULL:
         return NULL
     memset(blob.bytes(), 0, size)                         # padding, too: tables are compared as bytes
-    table = <Places*>blob.bytes()
+    table = <AddressTable*>blob.bytes()
     table.self_id = m.id
     table.leader = m.raft.lead
     table.quorum = configuration.voters_count // 2 + 1
@@ -109,7 +109,7 @@ cdef Blob* places_new(const PlaceBook* b, const Member* m) noexcept nogil:
         entry = entry_of(b, m, m.raft.progress.data[i].id)
         if entry == NULL:
             continue
-        place = <Place*>(table + 1) + table.count
+        place = <MemberAddress*>(table + 1) + table.count
         table.count += 1
         place.id = m.raft.progress.data[i].id
         place.connected = is_connected(m, place.id)
@@ -119,26 +119,26 @@ cdef Blob* places_new(const PlaceBook* b, const Member* m) noexcept nogil:
     return blob
 
 
-cdef bint places_equal(Blob* one, Blob* other) noexcept nogil:
+cdef bint addresses_equal(Blob* one, Blob* other) noexcept nogil:
     return one != NULL and other != NULL and one.size == other.size and memcmp(one.bytes(), other.bytes(), one.size) == 0
 
 
-cdef const Places* places_in(Blob* table) noexcept nogil:
+cdef const AddressTable* addresses_in(Blob* table) noexcept nogil:
     if table == NULL:
         return NULL
-    return <const Places*>table.bytes()
+    return <const AddressTable*>table.bytes()
 
 
-cdef const Place* places_of(const Places* table) noexcept nogil:
-    return <const Place*>(table + 1)
+cdef const MemberAddress* addresses_of(const AddressTable* table) noexcept nogil:
+    return <const MemberAddress*>(table + 1)
 
 
-cdef const Place* places_leader(const Places* table) noexcept nogil:
-    cdef const Place* all
+cdef const MemberAddress* addresses_leader(const AddressTable* table) noexcept nogil:
+    cdef const MemberAddress* all
     cdef uint32_t i
     if table == NULL or table.leader == 0:
         return NULL
-    all = places_of(table)
+    all = addresses_of(table)
     for i in range(table.count):
         if all[i].id == table.leader:
             return &all[i]

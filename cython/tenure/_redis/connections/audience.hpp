@@ -17,9 +17,10 @@ namespace tenure {
 
 constexpr uint32_t LISTENING_KINDS = 3;
 
-// The clients of one thread, by what they listen to. That thread's alone.
+// The clients of one thread, by subscription. Only that thread uses it.
 struct Listeners {
-    std::unordered_map<std::string, std::vector<void*>> names[LISTENING_KINDS + 1];     // the last one: keys that they keep
+    // The last kind holds tracked keys.
+    std::unordered_map<std::string, std::vector<void*>> names[LISTENING_KINDS + 1];
 };
 
 inline Listeners* listeners_new() noexcept { return new (std::nothrow) Listeners; }
@@ -46,10 +47,10 @@ inline void listeners_remove(Listeners* l, uint32_t kind, const char* name, size
             }
         if (clients.empty()) l->names[kind].erase(found);
     } catch (const std::bad_alloc&) {
-        for (auto& one : l->names[kind])        // by looking at each
+        for (auto& one : l->names[kind])        // a linear search
             if (one.first.size() == size && std::memcmp(one.first.data(), name, size) == 0)
-                for (auto& who : one.second)
-                    if (who == client) who = nullptr;
+                for (auto& subscriber : one.second)
+                    if (subscriber == client) subscriber = nullptr;
     }
 }
 
@@ -57,8 +58,8 @@ inline bool listeners_has(Listeners* l, uint32_t kind, const char* name, size_t 
     try {
         const auto found = l->names[kind].find(std::string(name, size));
         if (found == l->names[kind].end()) return false;
-        for (const auto* who : found->second)
-            if (who == client) return true;
+        for (const auto* subscriber : found->second)
+            if (subscriber == client) return true;
     } catch (const std::bad_alloc&) {
         return false;
     }
@@ -80,7 +81,7 @@ inline size_t listeners_forget(Listeners* l, uint32_t kind, const char* name, si
     }
 }
 
-// This client listens to nothing of a kind any more; to how many names it did.
+// Removes all of a client's subscriptions of one kind, and returns their number.
 inline size_t listeners_leave(Listeners* l, uint32_t kind, const void* client) noexcept {
     size_t count = 0;
     for (auto one = l->names[kind].begin(); one != l->names[kind].end();) {
@@ -115,13 +116,14 @@ inline void listeners_each(
     }
 }
 
-// How many listen to what, at every member. Any thread: the lock is held for moments, and never on a way that a read takes.
+// The subscriber counts of all members. Any thread: the lock is held briefly, and never on the path of a read.
 struct Audience {
     std::mutex lock;
     std::map<std::string, std::map<uint64_t, uint32_t>> names[LISTENING_KINDS];     // by member
-    std::set<std::pair<uint32_t, std::string>> changed;                             // of this member, and not told yet
+    // This member's changes that were not sent yet.
+    std::set<std::pair<uint32_t, std::string>> changed;
     std::atomic<uint32_t> news;
-    std::atomic<uint32_t> trackers;     // clients here that are told of keys
+    std::atomic<uint32_t> trackers;     // local clients that track keys
 };
 
 inline Audience* audience_new() noexcept { return new (std::nothrow) Audience{}; }
@@ -203,7 +205,7 @@ inline bool put_count(Vec<char>* out, uint32_t kind, const std::string& name, ui
     return true;
 }
 
-// What is to be told of this member: everything, or what has changed since. Each as: kind u32, count u32, size u32, name.
+// Encodes this member's counts, all or only the changed ones. Each is: kind u32, count u32, size u32, name.
 inline bool audience_tell(Audience* a, uint64_t own, bool all, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(a->lock);
     if (all) {

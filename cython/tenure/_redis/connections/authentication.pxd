@@ -7,12 +7,12 @@ applies from the next pass, and the clients of a deleted user are closed.
 from tenure._redis.connections.types cimport Client, ClientSide
 from tenure._store.node cimport Key
 
-# A new client, or one that begins anew: `default`, if that needs no password.
+# For a new or reset client: authenticates it as `default`, if that needs no password.
 cdef void greet(ClientSide* s, Client* c) noexcept nogil
 # AUTH. False: unknown user or wrong password; the client keeps its current user.
 cdef bint recognise(ClientSide* s, Client* c, Key name, Key password) noexcept nogil
 # Call once per pass, before executing commands. True: the users have changed.
 cdef bint notice_users(ClientSide* s) noexcept nogil
 cdef void forget_user(Client* c) noexcept nogil
-# Whether a user needs to show nothing: of `default` that is also the member's setting.
+# Whether a user needs no password. For `default`, this also depends on the member's setting.
 cdef bint default_needs_password(ClientSide* s) noexcept nogil

@@ -23,7 +23,7 @@ cdef inline bint is_default(Key name) noexcept nogil:
 
 
 cdef bint matches_setting(const Front* f, Key password) noexcept nogil:
-    """In a time that does not depend on where they differ."""
+    """Compares in constant time."""
     cdef uint32_t difference = 0
     cdef size_t i
     if password.size != f.config.password_size:
@@ -34,7 +34,7 @@ cdef bint matches_setting(const Front* f, Key password) noexcept nogil:
 
 
 cdef bint find_user(ClientSide* s, Key name, User* into) noexcept nogil:
-    """`into` is zeroed. False: the group says nothing of this name, or there is no memory."""
+    """`into` must be zeroed. False: the group has no such user, or there is no memory."""
     cdef int32_t slot
     cdef uint64_t version
     cdef const Root* root = versions_pin(s.front.store.versions, &slot)
@@ -60,7 +60,7 @@ cdef void forget_user(Client* c) noexcept nogil:
 
 
 cdef bint become(Client* c, User* u) noexcept nogil:
-    """Takes over what the user has."""
+    """Make this the client's user. Takes over its memory."""
     cdef User* kept = <User*>calloc(1, sizeof(User))
     if kept == NULL:
         user_release(u)
@@ -119,14 +119,14 @@ cdef bint may_listen_on(const Client* c) noexcept nogil:
 
 
 cdef void send_away(ClientSide* s, Client* c) noexcept nogil:
-    """Nothing is taken for it any more."""
+    """Close the client, and cancel its blocked command."""
     if c.blocked:
         op_abandon(c.last)
     end_client(s, c)
 
 
 cdef void recheck_user(ClientSide* s, Client* c, Key users) noexcept nogil:
-    """The users have changed since the client was recognised."""
+    """Check the client's user again, after the users have changed."""
     cdef Key line = line_of(users, DEFAULT if c.user == NULL else c.user.name)
     cdef User u
     if c.user != NULL and line.size and user_read(c.user, line):

@@ -1,6 +1,7 @@
-"""CLIENT: what a member knows of its clients, and what one may do to another. The thread of the client's side.
+"""CLIENT: lists and controls a member's clients. Runs on the thread that serves the client.
 
-Clients of other threads are theirs alone, so an *errand* goes from thread to thread and home again (`OP_IS_ERRAND`).
+Only its own thread may touch a client, so a request about all clients, an *errand*, visits each thread and returns
+(`OP_IS_ERRAND`).
 """
 
 from libc.stdint cimport uint32_t
@@ -13,5 +14,5 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
 cdef bint set_name(Client* c, const Key* name) noexcept nogil
 # Shuts a client's socket down and closes it. Replies that were already sent may still arrive.
 cdef void end_client(ClientSide* s, Client* c) noexcept nogil
-# What an errand does at one side.
+# Runs an errand for the clients of one thread.
 cdef void visit_side(ClientSide* s, Op* op) noexcept nogil

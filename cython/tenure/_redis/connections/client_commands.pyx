@@ -68,7 +68,7 @@ cdef bint put_size(Vec[char]* out, const char* name, size_t size) noexcept nogil
 
 
 cdef bint put_buffers(Vec[char]* out, const Client* c) noexcept nogil:
-    """Replies lie in one buffer here, so Redis's list of further buffers (`oll`) is always empty."""
+    """Replies share one buffer here, so Redis's list of further buffers (`oll`) is always empty."""
     cdef size_t unsent = c.output.size - c.output_head, queued = c.transaction.parts.size + c.transaction.queued.size
     return (
         put_size(out, b" qbuf=", c.input.size - c.input_head) and put_size(out, b" qbuf-free=", c.input.capacity - c.input.size)
@@ -171,7 +171,7 @@ cdef bint fits(const Client* c, const Op* op) noexcept nogil:
 
 
 cdef void end_client(ClientSide* s, Client* c) noexcept nogil:
-    """The loop of its side closes what is left."""
+    """Its own thread finishes closing it."""
     c.closing = True
     shutdown(c.fd, SHUT_RDWR)
     if not c.dirty:
@@ -208,7 +208,7 @@ cdef bint send_out(
     if not op_errand(op, filters, count):
         return False
     if s.thread == NULL:
-        visit_side(s, op)                       # the loop has all the clients there are
+        visit_side(s, op)                       # without I/O threads, the loop has all clients
     return True
 
 
@@ -255,7 +255,7 @@ cdef bint list_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
 
 
 cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """CLIENT KILL address, or pairs of which all must fit."""
+    """CLIENT KILL with an address, or with filter pairs that must all match."""
     cdef Key filters[4]
     cdef int64_t id
     cdef uint32_t i

@@ -8,23 +8,23 @@ from tenure._redis.connections.types cimport Client, ClientSide, Front
 
 cdef ClientSide* side_new(Front* f, uint32_t number, int epoll_fd) noexcept nogil      # null without memory
 cdef void side_close(ClientSide* s) noexcept nogil          # its thread has ended: closes every socket
-cdef void side_free(ClientSide* s) noexcept nogil           # nothing of it is under way
+cdef void side_free(ClientSide* s) noexcept nogil           # none of its ops may be in progress
 
-# Any thread. Owns `fd` unless it returns null, for want of memory. The caller counts it in its side's gauge.
+# Any thread. Owns `fd` unless it returns null, for lack of memory. The caller counts it in its side's gauge.
 cdef Client* client_new(uint64_t id, int fd, const sockaddr* address, socklen_t bytes) noexcept nogil
-cdef void client_drop(ClientSide* s, Client* c) noexcept nogil      # any thread: one that no side has taken up
+cdef void client_drop(ClientSide* s, Client* c) noexcept nogil      # any thread: for a client that no side has admitted
 cdef void side_admit(ClientSide* s, Client* c) noexcept nogil
 
-# The order of a pass. epoll reported `events` for a client's token.
+# The steps of a pass, in order. First: epoll reported `events` for a client's token.
 cdef void side_on_event(ClientSide* s, uint64_t token, uint32_t events) noexcept nogil
 # Parses and executes for about a millisecond; `pass_ns` and `now_ms` are those of the pass.
 cdef void side_serve(ClientSide* s) noexcept nogil
-# Replies leave. True: something is left to do at once.
+# Sends replies. True: more work is left to do at once.
 cdef bint side_flush(ClientSide* s) noexcept nogil
-# Sends `+switch-master` to its subscribers. Takes over the reference; a null table is no news.
-cdef void side_learn_places(ClientSide* s, Blob* table) noexcept nogil
+# Sends `+switch-master` to its subscribers. Takes over the reference; a null table is ignored.
+cdef void side_learn_addresses(ClientSide* s, Blob* table) noexcept nogil
 cdef void side_tick(ClientSide* s) noexcept nogil
-# Some client waits for time to pass: ticks have to come in time.
+# Whether a client has a timer running, so that ticks are needed.
 cdef bint side_wants_ticks(const ClientSide* s) noexcept nogil
 
 cdef uint64_t token_of(const Front* f, uint32_t generation, uint32_t slot) noexcept nogil

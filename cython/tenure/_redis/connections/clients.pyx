@@ -29,10 +29,10 @@ from tenure._net.socket cimport (
 from tenure._net.tls cimport (
     TLS_IN_THE_CLEAR, TLS_SECURE, stream_drained, stream_receive, stream_send, tls_free, tls_goodbye, tls_wants_writable,
 )
-from tenure._redis.connections.addresses cimport Place, places_in, places_leader
+from tenure._redis.connections.addresses cimport MemberAddress, addresses_in, addresses_leader
 from tenure._redis.connections.audience cimport listeners_free, listeners_new
 from tenure._redis.connections.authentication cimport forget_user, greet, notice_users
-from tenure._redis.connections.directory cimport directory_add, directory_remove
+from tenure._redis.connections.client_directory cimport directory_add, directory_remove
 from tenure._redis.connections.dispatch cimport handle_request
 from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
 from tenure._redis.connections.pauses cimport resume_clients
@@ -57,14 +57,15 @@ cdef extern from "<netdb.h>" nogil:
 
 cdef enum:
     BYTES_PER_PASS = 65536          # of one client
-    SERVE_NS = 1000000              # all clients of a pass
+    SERVE_NS = 1000000              # for all clients in one pass
     READ_BYTES = 16384
-    READ_BYTES_MOST = 1048576       # at once, of a large argument
-    KEPT_BYTES = 262144             # an empty buffer that is larger is given back
-    STUCK_NS = 5000000000           # how long a client that has sent too much may take nothing
+    READ_BYTES_MOST = 1048576       # the largest single read, for a large argument
+    KEPT_BYTES = 262144             # an empty buffer above this size is freed
+    STUCK_NS = 5000000000           # how long a client with a full input buffer may go without reading replies
     LINGER_NS = 1000000000          # how long a client may take to read why it was closed
-    KEEPALIVE_S = 300               # as Redis has it: a blocked client whose machine is gone is noticed after twice as long
-    SHAKE_NS = 10000000000          # how long a client may take until TLS is there
+    # As in Redis: a blocked client whose machine is gone is noticed after twice this time.
+    KEEPALIVE_S = 300
+    SHAKE_NS = 10000000000          # the time limit of a client's TLS handshake
 
 
 # ---- the side
@@ -116,7 +117,7 @@ cdef void side_free(ClientSide* s) noexcept nogil:
     s.broadcasts.release()
     s.subscribing.release()
     statistics_free(s.statistics)
-    blob_release(s.places)
+    blob_release(s.addresses)
     front_gauges_free(s.gauges)
     listeners_free(s.listeners)
     free(s)
@@ -136,7 +137,7 @@ cdef bint watch(int epoll_fd, int operation, int fd, uint64_t token, uint32_t ev
 
 
 cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
-    # what cannot be set costs speed, not correctness
+    # an option that cannot be set costs speed, not correctness
     setsockopt(fd, level, name, &value, sizeof(value))
 
 
@@ -179,7 +180,7 @@ cdef void client_drop(ClientSide* s, Client* c) noexcept nogil:
     tls_free(c.tls)
     forget_user(c)
     free(c)
-    s.gauges.clients.fetch_sub(1, memory_order_relaxed)  # relaxed: statistics, and a limit that may be passed by as many
+    s.gauges.clients.fetch_sub(1, memory_order_relaxed)  # relaxed: statistics, and a limit that may be exceeded briefly
 
 
 cdef void side_admit(ClientSide* s, Client* c) noexcept nogil:
@@ -218,7 +219,7 @@ cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
     """Its memory stays until the lists of this pass are done with it."""
     if c.fd < 0:
         return
-    # neither is left to close(): a forked child may share the socket
+    # close() alone would do neither while a forked child shares the socket
     watch(s.epoll_fd, EPOLL_CTL_DEL, c.fd, 0, 0)
     tls_goodbye(c.tls)
     shutdown(c.fd, SHUT_RDWR)
@@ -315,12 +316,12 @@ cdef void note_full(ClientSide* s, Client* c) noexcept nogil:
 
 # ---- the leader's address
 
-cdef void side_learn_places(ClientSide* s, Blob* table) noexcept nogil:
-    cdef const Place* leader = places_leader(places_in(table))
+cdef void side_learn_addresses(ClientSide* s, Blob* table) noexcept nogil:
+    cdef const MemberAddress* leader = addresses_leader(addresses_in(table))
     if table == NULL:
         return
-    blob_release(s.places)
-    s.places = table
+    blob_release(s.addresses)
+    s.addresses = table
     if leader == NULL or (leader.port == s.leader.port and strcmp(leader.host, s.leader.host) == 0):
         return
     if s.leader.port:
@@ -331,7 +332,7 @@ cdef void side_learn_places(ClientSide* s, Blob* table) noexcept nogil:
 # ---- input
 
 cdef char* input_room(Client* c, size_t wanted) noexcept nogil:
-    """Room for `wanted` more bytes behind the input; consumed bytes make way when that saves growing."""
+    """Reserve `wanted` more bytes of input. Consumed bytes are dropped if that avoids growing."""
     if c.input_head == c.input.size:
         c.input_head = c.input.size = 0
     if c.input.size + wanted > c.input.capacity and c.input_head * 2 > c.input.size:    # a byte is moved once, on average
@@ -344,7 +345,7 @@ cdef char* input_room(Client* c, size_t wanted) noexcept nogil:
 
 
 cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
-    """One recv. How many bytes came; a client at its end, or without memory, is marked or closed."""
+    """One recv. Returns the byte count. At the end of input or without memory, the client is marked or closed."""
     cdef size_t pending = c.input.size - c.input_head, wanted = resp_wanted(&c.parser, pending), room
     cdef char* into
     cdef ssize_t count
@@ -413,7 +414,7 @@ cdef bint execute_parsed(ClientSide* s, Client* c) noexcept nogil:
 
 
 cdef void break_off(ClientSide* s, Client* c) noexcept nogil:
-    """The protocol is broken: everything that came before is still answered, then the reason, then the end."""
+    """Handle a protocol error: answer the earlier commands, send the error, and close the connection."""
     cdef char text[128]
     cdef size_t size = strlen(c.parser.error)
     cdef Op* op
@@ -439,7 +440,7 @@ cdef bint serve_client(ClientSide* s, Client* c) noexcept nogil:
         if commands >= COMMANDS_PER_PASS or bytes >= BYTES_PER_PASS:
             return True
         if too_much(s, c):
-            c.stalled = True                              # flushing brings it back
+            c.stalled = True                              # flushing resumes it
             return False
         if c.request_waits:
             state = RESP_REQUEST
@@ -464,7 +465,7 @@ cdef bint serve_client(ClientSide* s, Client* c) noexcept nogil:
 # ---- output
 
 cdef void linger(ClientSide* s, Client* c) noexcept nogil:
-    """Closing a socket with unread input would take the last reply back; so the client gets time to read it."""
+    """Closing a socket with unread input would discard the last reply, so the client gets time to read it."""
     if c.at_end:
         client_close(s, c)
         return
@@ -531,14 +532,14 @@ cdef void flush_client(ClientSide* s, Client* c) noexcept nogil:
     if c.full and not is_full(s, c):
         c.full = False
         s.full_count -= 1
-    # Reading stops lazily, when something comes that may not be taken (side_on_event); it starts again here.
+    # Reading stops lazily, when input arrives that cannot be accepted (side_on_event). It resumes here.
     events = c.watched & EPOLLIN
     if may_read(s, c) or may_absorb(s, c):
         events = EPOLLIN
     if unsent(c) or tls_wants_writable(c.tls):
         events |= EPOLLOUT
     if c.blocked or c.paused:
-        events |= EPOLLRDHUP        # nothing may be done for a client that has gone, also when it is not read
+        events |= EPOLLRDHUP        # a disconnect must be noticed even while the client is not read
     want(s, c, events)
 
 

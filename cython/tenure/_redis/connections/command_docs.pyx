@@ -106,8 +106,8 @@ cdef bint put_row(Vec[char]* out, const Command* command, int32_t protocol) noex
         and bulk_text(out, command.name) and reply_integer(out, command.arity) and put_flags(out, command, protocol)
         and reply_integer(out, command.first_key) and reply_integer(out, command.last_key)
         and reply_integer(out, command.key_step) and put_categories(out, command, protocol)
-        and reply_set(out, 0, protocol)         # tips, for clients that know a cluster of many
-        and reply_set(out, 0, protocol)         # key specifications: the three numbers say it all
+        and reply_set(out, 0, protocol)         # command tips, which only cluster clients use
+        and reply_set(out, 0, protocol)         # key specifications: the three key positions are enough
     )
 
 
@@ -152,32 +152,32 @@ cdef bint put_all(Vec[char]* out, int32_t protocol, bint documents, bint names) 
 
 
 cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcept nogil:
-    """Of the request that begins with the first argument."""
+    """Reply with the keys of the command that is given as the arguments."""
     cdef const Command* command = command_of(arguments, count)
-    cdef KeyPlaces places
+    cdef KeyPlaces addresses
     cdef uint32_t i, found = 0
     cdef bint enough
     if command == NULL:
         return error(out, b"ERR Invalid command specified")
     if not arity_fits(command, count):
         return error(out, b"ERR Invalid number of arguments specified for command")
-    places = keys_of(command, arguments, count)
-    i = places.first
-    while i < places.end:
+    addresses = keys_of(command, arguments, count)
+    i = addresses.first
+    while i < addresses.end:
         found += 1
-        i += places.step
-    found += places.besides != 0
+        i += addresses.step
+    found += addresses.besides != 0
     if found == 0 and not command.flags & FLAG_MOVABLE_KEYS:
         return error(out, b"ERR The command has no key arguments")
     enough = reply_array(out, found)
-    if places.besides and places.besides < places.first:
-        enough = enough and reply_bulk(out, arguments[places.besides].bytes, arguments[places.besides].size)
-    i = places.first
-    while i < places.end:
+    if addresses.besides and addresses.besides < addresses.first:
+        enough = enough and reply_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
+    i = addresses.first
+    while i < addresses.end:
         enough = enough and reply_bulk(out, arguments[i].bytes, arguments[i].size)
-        i += places.step
-    if places.besides >= places.first and places.besides:
-        enough = enough and reply_bulk(out, arguments[places.besides].bytes, arguments[places.besides].size)
+        i += addresses.step
+    if addresses.besides >= addresses.first and addresses.besides:
+        enough = enough and reply_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
     return enough
 
 

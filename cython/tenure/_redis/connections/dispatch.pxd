@@ -1,4 +1,4 @@
-"""What a parsed request goes through: the checks, the choice of where it runs, and the statistics. The client's thread.
+"""Checks a parsed request, chooses where it runs, and counts it. Runs on the thread that serves the client.
 
 A read under the lease is answered at once, after a fence of its own. Whatever has to wait becomes an op (`replies.pyx`).
 A client's commands run in order, but its writes follow each other into the log without waiting for replies.

@@ -34,7 +34,7 @@ from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.node cimport Key
 
 cdef enum Admission:
-    REQUEST_WAITS               # for what its client has under way, or for the end of a pause
+    REQUEST_WAITS               # for its client's earlier commands, or for the end of a pause
     REQUEST_REJECTED
     REQUEST_QUEUED              # until EXEC
     REQUEST_BEGUN
@@ -99,7 +99,7 @@ cdef bint execute_read_here(
 
 cdef bint execute_session(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """False: it has to wait for what this client has under way."""
+    """False: it has to wait for this client's earlier commands."""
     cdef int32_t session = command.session
     cdef bint waits
     if session == SESSION_MULTI or session == SESSION_EXEC or session == SESSION_DISCARD or session == SESSION_WATCH or (
@@ -163,7 +163,7 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
 
 
 cdef bint execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """False: the request has to wait for what this client has under way."""
+    """False: the request has to wait for this client's earlier commands."""
     if command.flags & FLAG_SESSION:
         return execute_session(s, c, command, arguments, count)
     if c.ops and asks_to_wait(command, arguments, count):

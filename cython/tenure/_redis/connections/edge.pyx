@@ -56,9 +56,9 @@ cdef class RedisFrontEnd(FrontEnd):
 
     Args:
         listen: (numeric address, port) where it listens.
-        reached: (host, port) where clients reach it; other members tell it to clients that look for the leader. None:
+        reached: (host, port) where clients reach it; other members report it to clients that look for the leader. None:
             `listen`.
-        password: what clients must show first; None: nothing.
+        password: the password that clients must give; None: no password.
         name: the cluster's, for clients of Sentinel.
         tls: the server's certificate; None: no TLS.
         limits: see `DEFAULTS`.
@@ -67,7 +67,7 @@ cdef class RedisFrontEnd(FrontEnd):
     def __cinit__(self, KeyValueMachine machine not None, *, tuple listen not None, tuple reached=None, bytes password=None,
                   bytes name=None, SecureContext tls=None, **limits):
         cdef FrontConfig config
-        set_limits(&config, limits)         # says at once what is wrong
+        set_limits(&config, limits)         # raises at once for an invalid limit
         self.machine = machine
         self.options = {
             "listen": listen, "reached": reached or (listen[0], 0), "password": password, "name": name, "tls": tls,
@@ -89,7 +89,7 @@ cdef class RedisFrontEnd(FrontEnd):
         memset(&config, 0, sizeof(config))
         set_limits(&config, self.options["limits"])
         address, port = self.options["listen"]
-        # where it may listen is the engine's rule, which asked before
+        # the engine has already checked that it may listen here
         config.address = address
         config.port = port
         if password is not None:
@@ -130,8 +130,8 @@ cdef class RedisFrontEnd(FrontEnd):
                 front_counts_add(&counts, self.front.sides[i].gauges)
         for i in range(<uint32_t>FRONT_COUNTS):
             found[front_count_name(i).decode()] = front_count(&counts, i)
-        del found["passes"], found["busy_ns"]                 # of threads alone
-        found["marks"] = counts.ended_keys                   # as the first release calls them
+        del found["passes"], found["busy_ns"]                 # only I/O threads report these
+        found["marks"] = counts.ended_keys                   # the name of this counter in the first release
         return found
 
     def threads(self) -> list:

@@ -26,22 +26,23 @@ from tenure._net.tcp cimport tcp_resolve
 from tenure._net.tls cimport TlsContext, tls_context_release, tls_context_retain, tls_new
 from tenure._raft.state cimport Raft
 from tenure._redis.connections.addresses cimport (
-    Place, book_data, book_greet, book_release, is_connected, places_equal, places_in, places_leader, places_new,
+    MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
+    is_connected,
 )
 from tenure._redis.connections.audience cimport audience_free, audience_new, audience_news
 from tenure._redis.connections.authentication cimport notice_users
 from tenure._redis.connections.clients cimport (
-    client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_places, side_new, side_on_event,
+    client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event,
     side_serve, side_tick, side_wants_ticks, token_of, watch,
 )
-from tenure._redis.connections.directory cimport directory_free, directory_new
+from tenure._redis.connections.client_directory cimport directory_free, directory_new
 from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting
 from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
 from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_audience, tell_audience
 from tenure._redis.connections.threads cimport (
     threads_admit, threads_answer, threads_close, threads_end, threads_free, threads_have_mail, threads_least_loaded,
-    threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_places, threads_wake,
+    threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_addresses, threads_wake,
 )
 from tenure._redis.connections.types cimport (
     LISTENER_SLOT, SLOT_BITS, Client, ClientSide, front_gauges_free, front_gauges_new, front_orders_free, front_orders_new,
@@ -50,11 +51,11 @@ from tenure._redis.connections.types cimport (
 from tenure._redis.random cimport random_below
 from tenure._store.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
 
-cdef const char* USUAL_NAME = b"mymaster"               # in most examples for clients of Sentinel
+cdef const char* USUAL_NAME = b"mymaster"               # the name that most examples for Sentinel clients use
 
 cdef enum:
     ACCEPTS_PER_EVENT = 64
-    TELL_PLACES_NS = 1000000000
+    TELL_ADDRESSES_NS = 1000000000
     RESERVED_DESCRIPTORS = 128  # for the log, snapshots, peers, and whatever else the process does
 
 
@@ -75,7 +76,7 @@ cdef bint takes_reserve(int fd) noexcept nogil:
 
 
 cdef void pause_accepting(Front* f) noexcept nogil:
-    """The listener stays readable, so until the next tick."""
+    """The listener stays readable, so stop watching it until the next tick."""
     f.accepting = not watch(f.epoll_fd, EPOLL_CTL_MOD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), 0)
 
 
@@ -117,7 +118,7 @@ cdef void accept_some(Front* f) noexcept nogil:
                 close(fd)
                 free(c)
                 continue
-        # relaxed, both: nothing but numbers depends on them
+        # relaxed, both: only statistics depend on them
         side.gauges.accepted.fetch_add(1, memory_order_relaxed)
         side.gauges.clients.fetch_add(1, memory_order_relaxed)
         if side.thread != NULL:
@@ -140,7 +141,7 @@ cdef int listen_on(Front* f) noexcept nogil:
     bytes = sizeof(address)
     if getsockname(f.listen_fd, <sockaddr*>&address, &bytes) != 0:
         return errno
-    # the port stands at the same place in both families
+    # the port has the same offset in both address families
     f.port = ntohs((<sockaddr_in*>&address).sin_port)
     return 0 if watch(f.epoll_fd, EPOLL_CTL_ADD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), EPOLLIN) else errno
 
@@ -148,7 +149,7 @@ cdef int listen_on(Front* f) noexcept nogil:
 # ---- lifecycle
 
 cdef char* copy_of(const char* text, size_t size) noexcept nogil:
-    """With a zero behind it."""
+    """Copy the bytes, with a terminating zero."""
     cdef char* copy = <char*>malloc(size + 1)
     if copy != NULL:
         memcpy(copy, text, size)
@@ -196,7 +197,7 @@ cdef Front* front_open(
     f.evaluator = place.evaluator
     f.transport = place.transport
     f.token_tag = FIRST_FRONT_TAG + place.number
-    f.place_kind = front_data_kind(place, 0)
+    f.address_kind = front_data_kind(place, 0)
     f.audience_kind = front_data_kind(place, 1)
     f.member_id = place.member.raft.config.id
     f.store = store_retain(store)
@@ -312,28 +313,28 @@ cdef void front_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     ops_submit(f)
 
 
-cdef void tell_places(Front* f) noexcept nogil:
+cdef void tell_addresses(Front* f) noexcept nogil:
     """Publish the address table: at once if the leader or its address changed, else periodically."""
     cdef const Raft* raft = f.member.raft
-    cdef const Place* leader = places_leader(places_in(f.sides[0].places))
+    cdef const MemberAddress* leader = addresses_leader(addresses_in(f.sides[0].addresses))
     cdef bint urgent = (
         f.told_leader != raft.lead or f.told_configuration != raft.configuration_index or f.told_revision != f.book.revision
         or (leader != NULL and leader.connected != is_connected(f.member, leader.id)))
     cdef Blob* table
-    if not urgent and f.pass_ns < f.tell_places_ns:
+    if not urgent and f.pass_ns < f.tell_addresses_ns:
         return
-    f.tell_places_ns = f.pass_ns + TELL_PLACES_NS
-    table = places_new(&f.book, f.member)
+    f.tell_addresses_ns = f.pass_ns + TELL_ADDRESSES_NS
+    table = addresses_new(&f.book, f.member)
     if table == NULL:
-        return                                            # the next time is soon
+        return                                            # the next attempt is soon
     f.told_leader = raft.lead
     f.told_configuration = raft.configuration_index
     f.told_revision = f.book.revision
-    if places_equal(table, f.sides[0].places):
+    if addresses_equal(table, f.sides[0].addresses):
         blob_release(table)
         return
-    threads_tell_places(f, table, urgent)
-    side_learn_places(f.sides[0], table)
+    threads_tell_addresses(f, table, urgent)
+    side_learn_addresses(f.sides[0], table)
 
 
 cdef bint tell_news(Front* f) noexcept nogil:
@@ -352,7 +353,7 @@ cdef bint tell_news(Front* f) noexcept nogil:
 cdef bint front_flush(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
     cdef bint more
-    tell_places(f)
+    tell_addresses(f)
     notice_users(f.sides[0])
     if f.sides[0].users_version != f.users_told:
         f.users_told = f.sides[0].users_version
@@ -385,14 +386,14 @@ cdef void front_end(void* self) noexcept nogil:
     ops_end(f)
     if f.inbox != NULL:
         threads_end(f)
-    side_flush(f.sides[0])                                # a client that is slow now does not get it
+    side_flush(f.sides[0])                                # best effort: a slow client does not get its last replies
 
 
 # ---- between members
 
 cdef void front_reached(void* self, uint64_t peer) noexcept nogil:
     cdef Front* f = <Front*>self
-    book_greet(&f.book, f.transport, f.place_kind, peer)
+    book_greet(&f.book, f.transport, f.address_kind, peer)
     tell_audience(f, peer)
 
 

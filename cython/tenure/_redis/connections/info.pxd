@@ -10,5 +10,5 @@ cdef void reset_statistics(const Front* f) noexcept nogil       # CONFIG RESETST
 cdef int64_t max_memory(const Front* f) noexcept nogil
 
 cdef inline const char* server_version() noexcept nogil:
-    """The version of Redis whose commands these are."""
+    """The version of Redis that these commands are compatible with."""
     return b"7.0.15"

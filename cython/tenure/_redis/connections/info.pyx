@@ -16,7 +16,7 @@ from tenure._host.member cimport MemberGauges
 from tenure._net.resp cimport reply_text
 from tenure._raft.types cimport LEADER
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
-from tenure._redis.connections.addresses cimport Place, Places, places_in, places_leader, places_of
+from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
 from tenure._redis.connections.audience cimport audience_each, audience_trackers
 from tenure._redis.connections.operator_commands cimport resident_bytes
 from tenure._redis.connections.say cimport is_word, put_field, put_number, put_text
@@ -104,7 +104,8 @@ cdef bint put_stats(Vec[char]* text, const Front* f, const FrontCounts* counts) 
         and put_field(text, b"lease_misses", <int64_t>counts.lease_misses)
         and put_field(text, b"read_index_reads", <int64_t>counts.read_index_reads)
         and put_field(text, b"ended_keys", <int64_t>counts.ended_keys)
-        and put_field(text, b"expiry_marks", <int64_t>counts.ended_keys)     # as the first release calls them
+        # The name of this counter in the first release.
+        and put_field(text, b"expiry_marks", <int64_t>counts.ended_keys)
         and put_field(text, b"writes", <int64_t>counts.writes)
         and put_field(text, b"forwarded_writes", <int64_t>counts.forwarded)
         and put_field(text, b"unknown_outcomes", <int64_t>counts.unknown_outcomes)
@@ -213,7 +214,7 @@ cdef bint put_cpu(Vec[char]* text) noexcept nogil:
 
 
 cdef bint put_human(Vec[char]* text, const char* name, int64_t bytes) noexcept nogil:
-    """In megabytes with two digits behind the point, as in 1.25M."""
+    """Format as megabytes with two decimals, as in 1.25M."""
     cdef int64_t hundredths = (bytes * 100) >> 20
     return (
         put_text(text, name) and put_text(text, b":") and put_number(text, hundredths // 100)
@@ -226,7 +227,7 @@ cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
     """`used_memory` is that of the whole process, while `maxmemory` limits the dataset alone."""
     cdef int64_t bytes = resident_bytes()
     cdef int64_t peak = max(bytes, <int64_t>usage_of(RUSAGE_SELF).ru_maxrss * 1024)
-    cdef int64_t dataset = <int64_t>f.store.space.in_use       # the loop's own: a number for people
+    cdef int64_t dataset = <int64_t>f.store.space.in_use       # owned by the loop; an inexact value is fine here
     return (
         heading(text, b"# Memory\r\n") and put_field(text, b"used_memory", bytes)
         and put_human(text, b"used_memory_human", bytes) and put_field(text, b"used_memory_rss", bytes)
@@ -237,7 +238,7 @@ cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
     )
 
 
-cdef bint put_slave(Vec[char]* text, const Place* place, uint32_t number) noexcept nogil:
+cdef bint put_slave(Vec[char]* text, const MemberAddress* place, uint32_t number) noexcept nogil:
     return (
         put_text(text, b"slave") and put_number(text, number) and put_text(text, b":ip=") and put_text(text, place.host)
         and put_text(text, b",port=") and put_number(text, place.port)
@@ -246,11 +247,11 @@ cdef bint put_slave(Vec[char]* text, const Place* place, uint32_t number) noexce
     )
 
 
-cdef bint put_places(Vec[char]* text, const ClientSide* s) noexcept nogil:
+cdef bint put_addresses(Vec[char]* text, const ClientSide* s) noexcept nogil:
     """Where a leader's followers are, or a follower's leader."""
-    cdef const Places* table = places_in(s.places)
-    cdef const Place* leader = places_leader(table)
-    cdef const Place* all
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef const MemberAddress* all
     cdef uint32_t slaves = 0, i
     cdef bint enough = True
     cdef int64_t offset = <int64_t>gauge_get(&s.front.member.gauges.last_index)
@@ -266,7 +267,7 @@ cdef bint put_places(Vec[char]* text, const ClientSide* s) noexcept nogil:
             and put_field(text, b"slave_repl_offset", offset)
         )
     elif table != NULL:
-        all = places_of(table)
+        all = addresses_of(table)
         for i in range(table.count):
             if all[i].id != table.self_id:
                 enough = enough and put_slave(text, &all[i], slaves)
@@ -312,7 +313,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
         enough = (
             enough and heading(text, b"# Clients\r\n") and put_field(text, b"connected_clients", <int64_t>counts.clients)
             and put_field(text, b"maxclients", f.config.max_clients)
-            # relaxed: a number for people
+            # relaxed: statistics
             and put_field(text, b"blocked_clients", <int64_t>f.gauges.blocked.load(memory_order_relaxed))
             and put_field(text, b"tracking_clients", audience_trackers(f.audience).load(memory_order_relaxed))
         )
@@ -324,10 +325,10 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
     if wanted(arguments, count, b"stats"):
         enough = enough and heading(text, b"# Stats\r\n") and put_stats(text, f, &counts)
     if wanted(arguments, count, b"replication"):
-        # as they stood at the end of the loop's last pass
+        # the values at the end of the loop's last pass
         enough = (
             enough and heading(text, b"# Replication\r\nrole:")
-            and put_text(text, role_of(f)) and put_text(text, b"\r\n") and put_places(text, s)
+            and put_text(text, role_of(f)) and put_text(text, b"\r\n") and put_addresses(text, s)
             and put_field(text, b"member_id", <int64_t>gauge_get(&m.member_id))
             and put_field(text, b"leader_id", <int64_t>gauge_get(&m.leader))
             and put_field(text, b"term", <int64_t>gauge_get(&m.term))

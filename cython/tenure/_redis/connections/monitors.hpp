@@ -29,7 +29,7 @@ inline void monitors_note(Monitors* m, const char* line, size_t size) noexcept {
     try {
         m->lines.emplace_back(line, size);
     } catch (const std::bad_alloc&) {
-        return;                                             // a note for people
+        return;                                             // best effort
     }
     m->bytes += size;
     while (m->bytes > Monitors::KEPT_BYTES && m->lines.size() > 1) {
@@ -39,7 +39,7 @@ inline void monitors_note(Monitors* m, const char* line, size_t size) noexcept {
     }
 }
 
-// One more client watches, or one less; where it begins.
+// Adds or removes a monitoring client. Returns the position at which it starts.
 inline uint64_t monitors_join(Monitors* m) noexcept {
     const std::lock_guard<std::mutex> held(m->lock);
     m->watching.fetch_add(1, std::memory_order_relaxed);    // relaxed: a command that runs meanwhile may be shown or not

@@ -1,6 +1,6 @@
 """MONITOR: shows a client the commands of this member's clients, each line within a tick of the clock.
 
-A client that takes less than there is to see is closed, as with Redis.
+A client that cannot keep up is closed, as with Redis.
 """
 
 from libc.stdint cimport uint32_t

@@ -13,7 +13,7 @@ from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CONFIG, SESSI
 from tenure._redis.table cimport command_of
 
 cdef enum:
-    UNTAKEN_BYTES = 1 << 20             # of a client's output, before it gets no more lines
+    UNTAKEN_BYTES = 1 << 20             # a client with this much unread output gets no more lines
 
 
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:

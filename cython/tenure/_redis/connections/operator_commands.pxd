@@ -6,6 +6,6 @@ from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
 from tenure._store.node cimport Key
 
-# One that was declared as SESSION_OPERATION. False without memory.
+# Runs a command that was declared as SESSION_OPERATION. False without memory.
 cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 cdef int64_t resident_bytes() noexcept nogil        # of this process; 0 where the system does not say

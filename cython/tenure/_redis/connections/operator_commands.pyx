@@ -14,7 +14,7 @@ from tenure._redis.call cimport (
 from tenure._redis.connections.acl cimport (
     acl_cat, acl_deluser, acl_dryrun, acl_genpass, acl_getuser, acl_list, acl_setuser, acl_users, acl_whoami,
 )
-from tenure._redis.connections.addresses cimport places_in
+from tenure._redis.connections.addresses cimport addresses_in
 from tenure._redis.connections.monitors cimport monitor
 from tenure._redis.connections.say cimport bulk_text, error
 from tenure._redis.connections.slowlog cimport slowlog
@@ -35,7 +35,7 @@ ctypedef bint (*Operation)(ClientSide* s, Client* c, const Key* arguments, uint3
 
 cdef struct Row:
     const char* name
-    const char* answer          # as it goes to the client; null: `run` answers
+    const char* answer          # the reply in wire form; null: `run` answers
     Operation run
 
 cdef Vec[Row] rows
@@ -57,14 +57,14 @@ cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* a
 # ------------------------------------------------------------------------------------------------------------ durability
 
 cdef bint wait_for_copies(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """What was acknowledged is on the disks of a majority: so many members have it, and none is waited for."""
+    """Acknowledged writes are already on a majority of the disks, so reply with that count without waiting."""
     cdef int64_t wanted, timeout_ms
     if not resp_integer(arguments[1].bytes, arguments[1].size, &wanted) or not resp_integer(
             arguments[2].bytes, arguments[2].size, &timeout_ms):
         return error(&c.output, b"ERR value is not an integer or out of range")
     if timeout_ms < 0:
         return error(&c.output, b"ERR timeout is negative")
-    return reply_integer(&c.output, places_in(s.places).count // 2 if s.places != NULL else 0)
+    return reply_integer(&c.output, addresses_in(s.addresses).count // 2 if s.addresses != NULL else 0)
 
 
 cdef bint last_save(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -159,20 +159,20 @@ cdef const char* DONE = b"+OK\r\n"
 add_open(b"wait", 3, wait_for_copies, GROUP_CONNECTION, b"3.0.0",
          b"Counts the members that have stored the acknowledged writes.")
 add(b"lastsave", 1, NULL, last_save, GROUP_SERVER, b"1.0.0",
-    b"Returns the present time: acknowledged writes are always on disk.")
+    b"Returns the current time: acknowledged writes are always on disk.")
 add(b"save", 1, DONE, NULL, GROUP_SERVER, b"1.0.0", b"Does nothing: acknowledged writes are on disk already.", FLAG_NO_MULTI)
 add(b"bgsave", -1, b"+Background saving started\r\n", NULL, GROUP_SERVER, b"1.0.0", b"The same as SAVE.")
 add(b"bgrewriteaof", 1, b"+Background append only file rewriting started\r\n", NULL, GROUP_SERVER, b"1.0.0",
-    b"Does nothing: the log is shortened automatically.")
+    b"Does nothing: the log is compacted automatically.")
 declare(b"acl", NULL, -2, FLAG_ADMIN | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"6.0.0", b"Manages users and their "
                                                                                         b"permissions.")
 add_open(b"acl|whoami", 2, acl_whoami, GROUP_SERVER, b"6.0.0", b"Returns the user of this connection.")
 add_open(b"acl|cat", -2, acl_cat, GROUP_SERVER, b"6.0.0", b"Lists the categories of commands, or the commands of one.")
-add_open(b"acl|genpass", -2, acl_genpass, GROUP_SERVER, b"6.0.0", b"Makes a password of random bits.")
+add_open(b"acl|genpass", -2, acl_genpass, GROUP_SERVER, b"6.0.0", b"Generates a random password.")
 add(b"acl|users", 2, NULL, acl_users, GROUP_SERVER, b"6.0.0", b"Lists the names of the users.")
-add(b"acl|list", 2, NULL, acl_list, GROUP_SERVER, b"6.0.0", b"Lists the users and their rights.")
-add(b"acl|getuser", 3, NULL, acl_getuser, GROUP_SERVER, b"6.0.0", b"Returns the rights of a user.")
-add(b"acl|setuser", -3, NULL, acl_setuser, GROUP_SERVER, b"6.0.0", b"Creates a user, or changes its rights.")
+add(b"acl|list", 2, NULL, acl_list, GROUP_SERVER, b"6.0.0", b"Lists the users and their permissions.")
+add(b"acl|getuser", 3, NULL, acl_getuser, GROUP_SERVER, b"6.0.0", b"Returns the permissions of a user.")
+add(b"acl|setuser", -3, NULL, acl_setuser, GROUP_SERVER, b"6.0.0", b"Creates a user, or changes its permissions.")
 add(b"acl|deluser", -3, NULL, acl_deluser, GROUP_SERVER, b"6.0.0", b"Removes users and closes their connections.")
 add(b"acl|dryrun", -4, NULL, acl_dryrun, GROUP_SERVER, b"7.0.0", b"Checks whether a user may run a command.")
 refuse_all((b"acl|load", b"acl|save"), NO_ACL_FILE, GROUP_SERVER, b"6.0.0", b"Is refused: the group keeps its users.")
@@ -187,7 +187,7 @@ add(b"module|list", 2, NONE, NULL, GROUP_SERVER, b"4.0.0", b"Modules are not sup
 refuse_all((b"module|load", b"module|loadex", b"module|unload"), NO_MODULES, GROUP_SERVER, b"4.0.0",
            b"Is refused: use functions, or your own state machine.")
 refuse_all((b"asking", b"cluster", b"readonly", b"readwrite"), NO_CLUSTER, GROUP_CLUSTER, b"3.0.0",
-           b"Is refused, as by a Redis that is no part of a Redis Cluster.")
+           b"Is refused, as by a Redis without cluster support.")
 refuse_all((b"failover", b"psync", b"replconf", b"replicaof", b"slaveof", b"sync"), REPLICATION, GROUP_SERVER,
            b"1.0.0", b"Is refused: the members replicate by themselves.")
 add(b"slowlog", -2, NULL, slowlog, GROUP_SERVER, b"2.2.12", b"Lists the last commands that took more than 10 ms.")

@@ -7,16 +7,16 @@ from tenure._redis.connections.types cimport Front, Op, OpChain
 cdef enum OpCode:
     # Results of a command in addition to Code and Outcome.
     OP_REFUSED = 201            # `reply` says why
-    OP_LISTED = 202             # of an errand: it has been everywhere
+    OP_LISTED = 202             # an errand has visited every thread
 
 # Takes over an op from its client side. The op is returned settled exactly once, immediately or later.
 cdef void op_begin(Front* f, Op* op) noexcept nogil
-# To a thread, at the end of the pass.
+# Sends the op back to its thread, at the end of the pass.
 cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil
 
-# The thread of the op's side: it has come back; its client has something to send, or it is freed.
+# On the op's own thread: the op is back. Its client now has something to send, or the op is freed.
 cdef void op_answered(Op* op) noexcept nogil
-# Its holder is done with it. `at_home`: on the thread of its side.
+# Releases one holder's reference. `at_home`: called on the op's own thread.
 cdef void op_release(Op* op, bint at_home) noexcept nogil
 cdef void chain_add(OpChain* chain, Op* op) noexcept nogil      # any thread, its own chains
 

@@ -1,9 +1,9 @@
-"""The op side: what a command that cannot be answered at once waits for. Only the loop thread.
+"""The op side: tracks the commands that cannot be answered at once. Only the loop thread.
 
-Writes go to the host's forwarder, which brings them to the leader, here or elsewhere, and reports their outcome. One that
-was not handed on when its time is up is refused, and its reply says so; one that was handed on has an unknown outcome.
-All reads of a pass that found no lease become one ReadIndex, asked for after the last of them was parsed, and again,
-under a new id, while there is no leader to ask.
+Writes go to the host's forwarder, which takes them to the leader, here or elsewhere, and reports their outcome. One
+that was not handed on when its time is up is refused, and its reply says so; one that was handed on has an unknown
+outcome. All reads of a pass that found no lease become one ReadIndex, asked for after the last of them was parsed, and
+again, under a new id, while there is no leader to ask.
 
 A read that is confirmed goes back to its client side, which runs it when its turn to be answered comes. One that meets an
 expired key runs again as a write, where the leader removes the key first (`replies.pyx`).
@@ -35,7 +35,8 @@ from tenure._redis.connections.types cimport (
 )
 
 cdef enum:
-    MOST_KEPT = 1 << 20         # bytes of a request and its answer, which would stand in one entry with what they change
+    # Limit for a deduplicated request and its answer, which share an entry with their changes.
+    MOST_KEPT = 1 << 20
 
 # --------------------------------------------------------------------------------------------------------------- ops
 
@@ -98,9 +99,9 @@ cdef inline OpList* list_of(const Op* op) noexcept nogil:
 
 
 cdef void op_link(Front* f, Op* op) noexcept nogil:
-    """At the end of its list, with the latest deadline of all, or none."""
+    """Append the op to its list. It has the latest deadline, or none."""
     cdef OpList* ops = list_of(op)
-    f.gauges.blocked.fetch_add(op.blocks, memory_order_relaxed)     # relaxed: a number for people
+    f.gauges.blocked.fetch_add(op.blocks, memory_order_relaxed)     # relaxed: statistics
     op.deadline_ns = f.pass_ns + f.config.time_limit_ns
     op.newer = NULL
     op.older = ops.newest
@@ -138,7 +139,7 @@ cdef void op_settle(Op* op, int32_t code) noexcept nogil:
 
 
 cdef bint op_returned(Op* op) noexcept nogil:
-    """Its holder gave it back. False when its client side was answered long ago; it may be freed then."""
+    """Its completion was called. False if its client was already answered; the op may be freed then."""
     op.outstanding = False
     if not op.settled:
         return True
@@ -161,7 +162,7 @@ cdef void op_begin(Front* f, Op* op) noexcept nogil:
 
 
 cdef void send_on(Front* f, Op* op) noexcept nogil:
-    """To the next side that has clients, or home. It has no deadline: no thread that has it takes long."""
+    """Send an errand to the next thread with clients, or back to its own. It needs no deadline: each step is short."""
     if op.visited + 1 >= f.sides_count or f.ending:
         op.code = <int32_t>OUTCOME_CLOSED if f.ending else <int32_t>OP_LISTED
         op.settled = True
@@ -325,7 +326,7 @@ cdef void ask_read_index(Front* f) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ passes
 
 cdef void note_abandoned_ops(Front* f) noexcept nogil:
-    """Threads say that clients went while they were blocked: nothing is taken for them any more."""
+    """Cancel the blocked commands of clients that I/O threads have reported as gone."""
     cdef uint32_t count = count_abandoned(&f.abandoned)
     cdef Op* op = f.blocked.oldest
     if count == f.abandoned_seen:
@@ -335,7 +336,7 @@ cdef void note_abandoned_ops(Front* f) noexcept nogil:
         if count_abandoned(&op.abandoned):
             op.completion.claim = CLAIM_GIVEN_UP
         op = op.newer
-    forwarder_tick(f.forwarder, f.pass_ns)      # a leader elsewhere hears it at once
+    forwarder_tick(f.forwarder, f.pass_ns)      # tells a remote leader at once
 
 
 cdef void ops_submit(Front* f) noexcept nogil:

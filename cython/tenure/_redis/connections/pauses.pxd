@@ -10,5 +10,5 @@ cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
 cdef bint unpause(ClientSide* s, Client* c) noexcept nogil                                          # ...
 # Whether a command has to wait now; its client is resumed by `resume_clients`.
 cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept nogil
-# With every tick, while there are any.
+# Call at every tick while clients are paused.
 cdef void resume_clients(ClientSide* s) noexcept nogil

@@ -25,7 +25,7 @@ cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     if milliseconds < 0:
         return error(&c.output, b"ERR timeout is negative")
     until_ns = clock_monotonic_ns() + milliseconds * 1000000
-    # relaxed, here and below: nothing else hangs on them, and a command that comes meanwhile may wait or not
+    # relaxed, here and below: nothing else depends on them, and a concurrent command may or may not wait
     s.front.orders.pauses_reads.store(not writes, memory_order_relaxed)
     s.front.orders.paused_until_ns.store(until_ns, memory_order_relaxed)
     return reply_simple(&c.output, b"OK")

@@ -1,6 +1,6 @@
 """Commands that only read, carried out on the committed state of this member, behind a fence.
 
-The thread of the client's side.
+Runs on the thread that serves the client.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

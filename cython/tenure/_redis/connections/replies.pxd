@@ -1,4 +1,4 @@
-"""A client's commands under way, in order, and the replies that they come to. The thread of the client's side."""
+"""A client's pending commands, in order, and their replies. Runs on the thread that serves the client."""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
@@ -8,7 +8,7 @@ from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide, Op, OpKind
 from tenure._store.node cimport Key
 
-# A command of `client` that is under way, at the end of its queue; null without memory.
+# Appends a pending command to the client's queue; null without memory.
 cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
 # Marks an op whose reply is already in `op.reply`, so that it only waits for its turn.
 cdef void op_refuse(Op* op) noexcept nogil
@@ -18,7 +18,7 @@ cdef bint say_in_turn(ClientSide* s, Client* client, const char* reply) noexcept
 cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
 # Starts the atomic write that a command about the connection or the group needs. False without memory.
 cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
-# Copies what was asked: the read is run when its turn comes, and a quorum has confirmed it.
+# Copies the request. The read runs when its turn comes and a quorum has confirmed it.
 cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil
 # An errand to the clients of all threads; where there are none, the caller does it at once. False without memory.
 cdef bint op_errand(Op* op, const Key* filters, uint32_t count) noexcept nogil

@@ -1,8 +1,8 @@
 """Commands under way as their client sees them: a queue in order, each with its reply once it is known.
 
-A read that is confirmed is run when its turn to be answered comes, into the client's output, so that what a slow client
-has asked for takes no memory before it takes it. What the op side settles comes back to the thread that the client belongs
-to; only there is anything said to the client.
+A read that is confirmed is run when its turn to be answered comes, into the client's output, so that a slow client's
+replies use no memory until it reads them. What the op side settles comes back to the thread that the client belongs to;
+only that thread writes to the client.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -169,7 +169,7 @@ cdef bint append_found(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
 
 
 cdef bint append_unblocked(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
-    """It had taken nothing. RESP2 has two ways to say that there is nothing."""
+    """Reply to a blocked command that got nothing. RESP2 has two kinds of nil."""
     cdef bint one = strcmp(op.command.name, b"blmove") == 0 or strcmp(op.command.name, b"brpoplpush") == 0
     if op.unblocked == UNBLOCK_ERROR:
         return error(out, b"UNBLOCKED client unblocked via CLIENT UNBLOCK")
@@ -260,7 +260,7 @@ cdef bint take_watched(Client* c, const Op* op) noexcept nogil:
 
 
 cdef void note_op(ClientSide* s, const Client* client, const Op* op) noexcept nogil:
-    """Of a write only the command is still known: the request went to the log."""
+    """For a write, only the command's name is still known: the request went to the log."""
     cdef Key name
     if op.request != NULL:
         note_slow(s, client, <const Key*>op.request, op.arguments, s.pass_ns - op.since_ns)
@@ -288,7 +288,7 @@ cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil:
         if op.kind == OP_IS_READ and op.code == OUTCOME_OK:
             enough = run_read(s, client, op, &away)
             if away:
-                continue                                  # or it is back at once, with an error
+                continue                                  # it may come back at once, with an error
         elif op.is_watch and op.code == OUTCOME_OK and op.value != NULL:
             enough = take_watched(client, op)
         elif op.finish != NULL:
@@ -317,7 +317,7 @@ cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil:
 
 
 cdef void op_abandon(Op* op) noexcept nogil:
-    """Nothing may be taken out for it any more; it comes back soon."""
+    """Cancel the blocked command, so that it consumes nothing. The op comes back soon."""
     cdef Front* f = op.side.front
     if op.side.thread == NULL:
         op.completion.claim = CLAIM_GIVEN_UP

@@ -1,4 +1,4 @@
-"""What the user of a connection may do: checked before a command begins, and sent along with scripts, which the leader runs."""
+"""The permissions of a connection's user. They are checked before each command, and sent along with scripts."""
 
 from libc.stdint cimport uint32_t
 
@@ -8,7 +8,7 @@ from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client
 from tenure._store.node cimport Key
 
-# Whether the client may not do this: then `refusal` is the reply, an error of at most 256 bytes.
+# Whether the client lacks permission. Then `refusal` is the error reply, of at most 256 bytes.
 cdef bint is_forbidden(
     const Client* c, const Command* command, const Key* arguments, uint32_t count, char* refusal) noexcept nogil
 # The user that a command runs as; empty if it is unrestricted.

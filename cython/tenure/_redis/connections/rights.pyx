@@ -19,7 +19,7 @@ cdef enum:
 
 
 cdef inline bint has_words(const Command* command) noexcept nogil:
-    """One row of the table stands for a family."""
+    """Whether this row of the table stands for a whole family of subcommands."""
     return command.session == SESSION_CLIENT or command.session == SESSION_CONFIG or command.session == SESSION_COMMAND or (
         command.session == SESSION_PUBSUB)
 
@@ -50,12 +50,12 @@ cdef bint is_forbidden(
 
 
 cdef Key user_of(const Client* c) noexcept nogil:
-    cdef Key nobody
+    cdef Key no_user
     if c.user != NULL and not c.user.free:
         return c.user.name
-    nobody.bytes = NULL
-    nobody.size = 0
-    return nobody
+    no_user.bytes = NULL
+    no_user.size = 0
+    return no_user
 
 
 cdef const Key* with_user(Key user, const Key* arguments, uint32_t* count) noexcept nogil:

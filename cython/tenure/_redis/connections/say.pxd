@@ -1,4 +1,4 @@
-"""Replies and refusals of the commands that concern a connection. Each answers False where there is no memory."""
+"""Replies and errors of connection commands. Each returns False without memory."""
 
 from libc.stdint cimport int64_t
 
@@ -10,14 +10,14 @@ cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # begins 
 cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil
 cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, size_t subcommand_size) noexcept nogil
 cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil
-cdef bint is_word(const Key* argument, const char* word) noexcept nogil        # in any case; `word` in lower case
+cdef bint is_word(const Key* argument, const char* word) noexcept nogil        # ignores case; `word` is in lower case
 
 # Pieces of a text that becomes one reply.
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
 cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil        # a line of INFO
 
-cdef Key text_key(const char* text) noexcept nogil      # without its zero
+cdef Key text_key(const char* text) noexcept nogil      # without the terminating zero
 # Where the reply that begins at `at` ends, with all that is nested in it; at most `end`.
 cdef const char* reply_end(const char* at, const char* end) noexcept nogil
 cdef const char* line_end(const char* at, const char* end) noexcept nogil       # the same of its first line

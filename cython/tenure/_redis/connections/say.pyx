@@ -7,7 +7,7 @@ from tenure._net.resp cimport reply_array, reply_bulk, reply_error, reply_raw, r
 from tenure._net.socket cimport SHUT_RDWR, shutdown
 
 cdef enum:
-    SHOWN_BYTES = 128           # of what was asked for, in an error
+    SHOWN_BYTES = 128           # how much of a request an error message quotes
 
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil:
@@ -42,7 +42,7 @@ cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, 
 
 
 cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil:
-    """HELP is known nearly everywhere, and the same."""
+    """Almost every command has a HELP subcommand, so it is handled here."""
     cdef char text[320]
     if is_word(subcommand, b"help"):
         return reply_array(out, 1) and bulk_text(

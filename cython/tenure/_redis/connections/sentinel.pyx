@@ -2,11 +2,11 @@
 
     client -> any member: where is the leader? -> the leader, until that connection breaks or `+switch-master` comes
 
-The leader is the master, every other member a slave, and each a Sentinel to the others. A question may name the cluster
-as it likes; where all masters are listed, this one is there under the cluster's name and under `mymaster`, which most
-examples use. Answers come from the table that the loop hands to each side (`addresses.pyx`): what is known here, not what
-a quorum says. A client that is sent to a former leader loses nothing: its commands are forwarded, or it cannot connect
-and asks again.
+The leader is the master, every other member a slave, and each a Sentinel to the others. A request may use any name for
+the cluster; where all masters are listed, this one is there under the cluster's name and under `mymaster`, which most
+examples use. Answers come from the table that the loop hands to each side (`addresses.pyx`): what is known here, not
+what a quorum says. A client that is sent to a former leader loses nothing: its commands are forwarded, or it cannot
+connect and asks again.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -17,7 +17,7 @@ from tenure._host.gauges cimport gauge_get
 from tenure._host.peers.roster cimport ROSTER_ADDRESS_BYTES
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_raw, reply_simple, resp_format
 from tenure._raft.types cimport LEADER
-from tenure._redis.connections.addresses cimport Place, Places, places_in, places_leader, places_of
+from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
 from tenure._redis.connections.say cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
 
 cdef enum:
@@ -28,7 +28,7 @@ cdef const char* role_of(const Front* f) noexcept nogil:
     """Every member takes reads and writes; `role` says which of them is the leader now."""
     if gauge_get(&f.member.gauges.role) == LEADER:
         return b"master"
-    return b"slave"                                       # the word that clients look for
+    return b"slave"                                       # the word that clients expect
 
 
 cdef bint bulk_number(Vec[char]* out, int64_t value) noexcept nogil:
@@ -44,14 +44,14 @@ cdef bint number_pair(Vec[char]* out, const char* name, int64_t value) noexcept 
     return bulk_text(out, name) and bulk_number(out, value)
 
 
-cdef const char* host_of(const Place* place, const char* otherwise) noexcept nogil:
+cdef const char* host_of(const MemberAddress* place, const char* otherwise) noexcept nogil:
     return otherwise if place == NULL else <const char*>place.host
 
 
 # ---- ROLE
 
-cdef bint role_of_leader(Vec[char]* out, const Front* f, const Places* table) noexcept nogil:
-    cdef const Place* all = places_of(table) if table != NULL else NULL
+cdef bint role_of_leader(Vec[char]* out, const Front* f, const AddressTable* table) noexcept nogil:
+    cdef const MemberAddress* all = addresses_of(table) if table != NULL else NULL
     cdef uint32_t count = 0, i
     cdef bint enough
     if table != NULL:
@@ -73,8 +73,8 @@ cdef bint role_of_leader(Vec[char]* out, const Front* f, const Places* table) no
 
 cdef bint role(ClientSide* s, Client* c) noexcept nogil:
     cdef const Front* f = s.front
-    cdef const Places* table = places_in(s.places)
-    cdef const Place* leader = places_leader(table)
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
     cdef Vec[char]* out = &c.output
     if gauge_get(&f.member.gauges.role) == LEADER:
         return role_of_leader(out, f, table)
@@ -98,8 +98,8 @@ cdef void run_id(uint64_t id, char* text) noexcept nogil:
         id >>= 4
 
 
-cdef bint put_instance(Vec[char]* out, const char* name, const Place* place, const char* kind) noexcept nogil:
-    """Five pairs: those that all kinds have."""
+cdef bint put_instance(Vec[char]* out, const char* name, const MemberAddress* place, const char* kind) noexcept nogil:
+    """Write the five fields that all kinds of instance have."""
     cdef char id[RUN_ID_BYTES + 1]
     run_id(place.id, id)
     return (
@@ -108,7 +108,7 @@ cdef bint put_instance(Vec[char]* out, const char* name, const Place* place, con
     )
 
 
-cdef bint put_flags(Vec[char]* out, const Place* place, const char* kind) noexcept nogil:
+cdef bint put_flags(Vec[char]* out, const MemberAddress* place, const char* kind) noexcept nogil:
     cdef char flags[48]
     cdef const char* down = b",s_down,disconnected"
     cdef size_t size = strlen(kind)
@@ -120,7 +120,8 @@ cdef bint put_flags(Vec[char]* out, const Place* place, const char* kind) noexce
 
 
 cdef bint put_master(
-        Vec[char]* out, const Front* f, const Places* table, const Place* leader, const char* name, int32_t protocol
+        Vec[char]* out, const Front* f, const AddressTable* table, const MemberAddress* leader, const char* name,
+        int32_t protocol
 ) noexcept nogil:
     return (
         reply_map(out, 9, protocol) and put_instance(out, name, leader, b"master")
@@ -130,7 +131,7 @@ cdef bint put_master(
     )
 
 
-cdef bint put_slave(Vec[char]* out, const Place* place, const Place* leader, int32_t protocol) noexcept nogil:
+cdef bint put_slave(Vec[char]* out, const MemberAddress* place, const MemberAddress* leader, int32_t protocol) noexcept nogil:
     cdef char name[ROSTER_ADDRESS_BYTES + 8]
     cdef size_t size = strlen(place.host)
     memcpy(name, place.host, size)
@@ -149,15 +150,15 @@ cdef bint put_slave(Vec[char]* out, const Place* place, const Place* leader, int
 
 
 cdef bint list_others(
-        Vec[char]* out, const Places* table, uint64_t besides, bint sentinels, int32_t protocol) noexcept nogil:
-    cdef const Place* leader = places_leader(table)
-    cdef const Place* all
+        Vec[char]* out, const AddressTable* table, uint64_t besides, bint sentinels, int32_t protocol) noexcept nogil:
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef const MemberAddress* all
     cdef char id[RUN_ID_BYTES + 1]
     cdef uint32_t count = 0, i
     cdef bint enough
     if table == NULL:
         return reply_array(out, 0)
-    all = places_of(table)
+    all = addresses_of(table)
     for i in range(table.count):
         count += all[i].id != besides
     enough = reply_array(out, count)
@@ -172,7 +173,7 @@ cdef bint list_others(
     return enough
 
 
-cdef bint check_quorum(Vec[char]* out, const Places* table) noexcept nogil:
+cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil:
     if table == NULL or table.usable < table.quorum:
         return error(out, b"NOQUORUM this member reaches no majority of the members that vote")
     return reply_simple(out, b"OK a majority of the members that vote is within reach")
@@ -181,8 +182,8 @@ cdef bint check_quorum(Vec[char]* out, const Places* table) noexcept nogil:
 cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
     """Clients treat "no master" as an error, so the question waits for a leader as long as a command would. A member that has
     lost touch with the majority answers at once, so that the client asks the next one."""
-    cdef const Places* table = places_in(s.places)
-    cdef const Place* leader = places_leader(table)
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
     cdef bint is_cut_off = s.leader.port != 0 and table.usable < table.quorum
     if (leader == NULL or not leader.connected) and not is_cut_off and (
             is_word(what, b"get-master-addr-by-name") or is_word(what, b"master") or is_word(what, b"masters")):
@@ -198,8 +199,8 @@ cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept no
 
 cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Front* f = s.front
-    cdef const Places* table = places_in(s.places)
-    cdef const Place* leader = places_leader(table)
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
     cdef const Key* what = &arguments[1]
     cdef Vec[char]* out = &c.output
     cdef char text[256]
@@ -231,7 +232,7 @@ cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t coun
         if leader == NULL:
             return error(out, b"ERR no leader is known here now")
         i = min(arguments[2].size, <uint32_t>(sizeof(text) - 1))
-        memcpy(text, arguments[2].bytes, i)                # the name comes back as it was asked for
+        memcpy(text, arguments[2].bytes, i)                # echo the name that the client used
         text[i] = 0
         return put_master(out, f, table, leader, text, c.protocol)
     if is_word(what, b"ckquorum"):

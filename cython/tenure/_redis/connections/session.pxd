@@ -1,4 +1,4 @@
-"""Commands about the connection or this member: answered at once, never fenced. The thread of the client's side."""
+"""Commands about the connection or this member: answered at once, never fenced. Runs on the client's thread."""
 
 from libc.stdint cimport uint32_t
 

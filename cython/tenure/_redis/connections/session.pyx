@@ -148,7 +148,7 @@ cdef void settings(const Front* f, const char** names, const char** texts, int64
 
 
 cdef bint asks_for(Key pattern, const char* name) noexcept nogil:
-    """In any case of letters."""
+    """Ignores case."""
     cdef char lower[64]
     cdef uint32_t i
     if pattern.size > sizeof(lower):
@@ -160,7 +160,7 @@ cdef bint asks_for(Key pattern, const char* name) noexcept nogil:
 
 
 cdef bint has_value(const Front* f, const Key* name, Key value) noexcept nogil:
-    """Whether a setting has this value already, as programs like to make sure."""
+    """Whether a setting already has this value. Programs often set it just to be sure."""
     cdef const char* names[SETTINGS]
     cdef const char* texts[SETTINGS]
     cdef int64_t numbers[SETTINGS]
@@ -272,7 +272,7 @@ cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
 cdef bint ping(Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if count > 2:
         return wrong_arity(&c.output, b"ping", NULL, 0)
-    if c.subscriptions.size and c.protocol == 2:          # in the form of what else comes there
+    if c.subscriptions.size and c.protocol == 2:          # in the same form as the messages of a subscription
         return reply_array(&c.output, 2) and bulk_text(&c.output, b"pong") and (
             reply_bulk(&c.output, arguments[1].bytes, arguments[1].size) if count == 2 else bulk_text(&c.output, b""))
     if count == 2:
@@ -362,10 +362,10 @@ declare_session(b"config", SESSION_CONFIG, -2, FLAG_ADMIN | FLAG_DANGEROUS, GROU
                 b"Shows the settings of this member.")
 declare_session(
     b"discard", SESSION_DISCARD, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"2.0.0",
-    b"Forgets the commands since MULTI.")
+    b"Discards the commands queued since MULTI.")
 declare_session(b"echo", SESSION_ECHO, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0", b"Returns its argument.")
 declare_session(
-    b"exec", SESSION_EXEC, 1, FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"1.2.0", b"Runs the commands since MULTI as one.")
+    b"exec", SESSION_EXEC, 1, FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"1.2.0", b"Runs the commands queued since MULTI atomically.")
 declare_session(
     b"hello", SESSION_HELLO, -1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"6.0.0",
     b"Chooses the protocol version, and authenticates.")
@@ -381,11 +381,12 @@ declare_session(
 declare_session(
     b"punsubscribe", SESSION_PUNSUBSCRIBE, -1, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"2.0.0",
     b"Stops listening to patterns.")
-declare_session(b"quit", SESSION_QUIT, -1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"1.0.0", b"Ends the connection.")
+declare_session(b"quit", SESSION_QUIT, -1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"1.0.0", b"Closes the connection.")
 declare_session(
     b"role", SESSION_ROLE, 1, FLAG_FAST | FLAG_NO_SCRIPT | FLAG_ADMIN, GROUP_SERVER, b"2.8.12",
     b"Tells whether this member leads, and where the others are.")
-declare_session(b"select", SESSION_SELECT, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0", b"Changes the database of the connection.")
+declare_session(b"select", SESSION_SELECT, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0",
+        b"Changes the database of the connection.")
 declare_session(
     b"sentinel", SESSION_SENTINEL, -2, FLAG_ADMIN, GROUP_SERVER, b"2.8.4",
     b"Returns the leader's address, as Redis Sentinel does.")

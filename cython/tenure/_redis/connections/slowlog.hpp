@@ -13,7 +13,7 @@ namespace tenure {
 
 struct SlowCommands {
     std::mutex lock;
-    std::deque<std::pair<uint64_t, std::string>> entries;   // a number, and what stands behind it in the reply; the newest first
+    std::deque<std::pair<uint64_t, std::string>> entries;   // the id and the rest of each entry's reply; newest first
     uint64_t last = 0;
     static constexpr size_t KEPT = 128;
 };
@@ -28,7 +28,7 @@ inline void slow_commands_note(SlowCommands* s, const char* entry, size_t size) 
         s->last++;
         if (s->entries.size() > SlowCommands::KEPT) s->entries.pop_back();
     } catch (const std::bad_alloc&) {
-        return;                                             // a note for people
+        return;                                             // best effort
     }
 }
 
@@ -42,7 +42,7 @@ inline void slow_commands_clear(SlowCommands* s) noexcept {
     s->entries.clear();
 }
 
-// So many of them, the newest first; false without memory.
+// Copies up to `count` entries, newest first. False without memory.
 inline bool slow_commands_tell(SlowCommands* s, size_t most, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(s->lock);
     const auto put = [&](const std::string& text) {

@@ -6,8 +6,8 @@ from tenure._redis.connections.types cimport Client, ClientSide
 from tenure._store.node cimport Key
 
 cdef enum:
-    SLOW_NS = 10000000          # as with Redis, where it can be set
+    SLOW_NS = 10000000          # Redis's default; it is fixed here
 
-# It took long enough to be noted.
+# Records a slow command.
 cdef void note_slow(ClientSide* s, const Client* c, const Key* arguments, uint32_t count, int64_t took_ns) noexcept nogil
 cdef bint slowlog(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil       # False without memory

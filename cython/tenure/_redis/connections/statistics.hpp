@@ -24,7 +24,7 @@ constexpr std::size_t MOST_ERROR_NAME_BYTES = 32;
 struct Statistics {
     explicit Statistics(std::size_t commands) : counts(commands * COMMAND_COUNTS), at_reset(counts.size()) {}
     std::vector<std::atomic<uint64_t>> counts;
-    std::mutex lock;  // of the two below
+    std::mutex lock;  // guards the two fields below
     std::vector<uint64_t> at_reset;
     std::map<std::string, uint64_t> errors;
 };

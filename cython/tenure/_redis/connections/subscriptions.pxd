@@ -1,4 +1,4 @@
-"""Publish and subscribe: which clients listen to what, here and at the other members, and what they are told.
+"""Publish and subscribe: the subscriptions on this member and the others, and the delivery of messages.
 
     a message, in the log -> applied by every member -> `news` of that pass -> each thread's listeners -> their clients' output
 
@@ -10,31 +10,31 @@ their own clients.
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.addresses cimport Place
+from tenure._redis.connections.addresses cimport MemberAddress
 from tenure._redis.connections.types cimport Audience, Client, ClientSide, Front, Listeners
 from tenure._store.node cimport Key
 
 # ---- the thread of the client's side. False without memory.
 
-# SUBSCRIBE and its kin; `arguments` begin with the command, `kind` is one of `Listening`.
+# SUBSCRIBE and related commands. `arguments` begin with the command, and `kind` is one of `Listening`.
 cdef bint subscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t count, uint32_t kind) noexcept nogil
 cdef bint unsubscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t count, uint32_t kind) noexcept nogil
 cdef bint pubsub(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil
 cdef void unsubscribe_all(ClientSide* s, Client* c) noexcept nogil
-# How many subscriptions tie a client to them: in RESP2 it may say nothing else.
+# The client's number of subscriptions. In RESP2, a subscribed client may send no other commands.
 cdef uint32_t subscriptions_of(const Client* c, bint shards) noexcept nogil
-# Messages as they lie in `Front.news`.
+# Delivers messages in the format of `Front.news`.
 cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil
 # A transaction subscribes only when its reply is back. The first call records the messages that are published meanwhile, and
 # the second one sends them to the new subscriptions.
 cdef bint record_missed(ClientSide* s, Client* c) noexcept nogil
 cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil
-# The leader's clients are to be served at `new` from now on.
-cdef void tell_switch(ClientSide* s, const Place* old, const Place* new) noexcept nogil
+# Announces that the leader's Redis address is now `new`.
+cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddress* new) noexcept nogil
 
 # ---- the loop
 
-cdef bint front_listen(Front* f) noexcept nogil                    # to the store; False without memory
+cdef bint front_listen(Front* f) noexcept nogil                    # registers with the store; False without memory
 # peer 0: changes, to all peers; else everything, to that peer
 cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil
 cdef void learn_audience(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil

@@ -8,7 +8,7 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_nil, reply_raw, resp_format
 from tenure._net.transport cimport transport_send_data
 from tenure._redis.commands.pubsub cimport TO_ALL_KEYS, TO_CHANNEL, TO_KEY, TO_PATTERN, TO_SHARD
-from tenure._redis.connections.addresses cimport Place, Places, places_in, places_of
+from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_of
 from tenure._redis.connections.audience cimport (
     audience_change, audience_each, audience_forget, audience_set, audience_tell, audience_trackers, listeners_add,
     listeners_each, listeners_remove,
@@ -23,7 +23,7 @@ from tenure._store.tree cimport keys_equal
 
 cdef enum:
     MOST_SUBSCRIPTIONS = 10000      # of one client
-    TOLD_BYTES = 1 << 20            # to another member, in one frame
+    TOLD_BYTES = 1 << 20            # the most bytes of subscriber counts in one frame
     BEGINS_ANEW = 1
     FOLLOWS = 0
 
@@ -105,7 +105,7 @@ cdef const char* verb(uint32_t kind, bint leaves) noexcept nogil:
 
 
 cdef bint confirm(Client* c, uint32_t kind, bint leaves, const Key* name) noexcept nogil:
-    """`name` null: there was nothing to leave."""
+    """`name` is null if there was no subscription to remove."""
     return (
         push_of(&c.output, c.protocol, 3) and bulk_text(&c.output, verb(kind, leaves))
         and (reply_nil(&c.output, c.protocol) if name == NULL else reply_bulk(&c.output, name.bytes, name.size))
@@ -160,7 +160,7 @@ cdef void unsubscribe_all(ClientSide* s, Client* c) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- PUBSUB
 
 cdef struct Naming:
-    # Names that fit a pattern, as they are listed.
+    # The names that match a pattern, as PUBSUB lists them.
     Vec[char] out
     uint64_t count
     const Key* pattern          # null: all
@@ -328,7 +328,7 @@ cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil:
     remove_client(&s.subscribing, c)
 
 
-cdef bint put_place(Vec[char]* text, const Place* place) noexcept nogil:
+cdef bint put_place(Vec[char]* text, const MemberAddress* place) noexcept nogil:
     cdef char digits[20]
     return (
         reply_raw(text, b" ", 1) and reply_raw(text, place.host, strlen(place.host)) and reply_raw(text, b" ", 1)
@@ -336,8 +336,8 @@ cdef bint put_place(Vec[char]* text, const Place* place) noexcept nogil:
     )
 
 
-cdef void tell_switch(ClientSide* s, const Place* old, const Place* new) noexcept nogil:
-    """Once for each name that `SENTINEL masters` tells: clients look for theirs."""
+cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddress* new) noexcept nogil:
+    """Send the event once for each name that `SENTINEL masters` lists, because clients filter by name."""
     cdef const Front* f = s.front
     cdef Vec[char] text
     cdef Message m
@@ -422,7 +422,7 @@ cdef bint front_listen(Front* f) noexcept nogil:
 
 
 cdef void send_counts(Front* f, uint64_t peer, const Vec[char]* counts, bint anew) noexcept nogil:
-    """In frames that end where a name ends."""
+    """Send the counts in frames that split only between names."""
     cdef size_t begin = 0, at = 0
     cdef uint32_t head[3]
     cdef char flag = BEGINS_ANEW if anew else FOLLOWS
@@ -439,8 +439,8 @@ cdef void send_counts(Front* f, uint64_t peer, const Vec[char]* counts, bint ane
 
 
 cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil:
-    cdef const Places* table = places_in(f.sides[0].places)
-    cdef const Place* all
+    cdef const AddressTable* table = addresses_in(f.sides[0].addresses)
+    cdef const MemberAddress* all
     cdef Vec[char] counts
     cdef uint32_t i
     memset(&counts, 0, sizeof(counts))
@@ -448,7 +448,7 @@ cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil:
         if peer:
             send_counts(f, peer, &counts, True)
         elif table != NULL and counts.size:
-            all = places_of(table)
+            all = addresses_of(table)
             for i in range(table.count):
                 if all[i].id != table.self_id:
                     send_counts(f, all[i].id, &counts, False)

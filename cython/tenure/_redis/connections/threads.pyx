@@ -11,9 +11,9 @@ the store is read after the fence. All else goes to the loop: what a pass has ga
 the loop sleeps, one wakeup, and so it is on the way back. An op comes back exactly once, whatever becomes of its client,
 of the leader or of the member; `away` counts those that have not.
 
-The loop accepts and gives each client to the thread with the fewest. Listeners of the threads' own on one port would have the
-kernel choose by a hash: of few clients most may meet on one thread; the limit of clients would be no thread's to keep; and
-a listener that closes resets the connections that wait on it.
+The loop accepts and gives each client to the thread with the fewest. With one listener per thread, the kernel would
+choose by a hash: a few clients might all land on one thread, no thread could enforce the client limit, and a listener
+that closes resets the connections that wait on it.
 
 Shutdown: the loop, with nothing of its own left to wait for, tells the threads to begin nothing more. Each hands over
 what it has gathered and says that it is quiet. When all are, and the inbox is empty, the loop has settled every op there
@@ -40,10 +40,10 @@ from tenure._core.wakeup cimport (
 from tenure._net.socket cimport ENOMEM
 from tenure._redis.connections.client_commands cimport visit_side
 from tenure._redis.connections.clients cimport (
-    client_drop, side_admit, side_close, side_flush, side_free, side_learn_places, side_new, side_on_event, side_serve,
+    client_drop, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event, side_serve,
     side_tick, side_wants_ticks, watch,
 )
-from tenure._redis.connections.directory cimport directory_has_mail
+from tenure._redis.connections.client_directory cimport directory_has_mail
 from tenure._redis.connections.ops cimport chain_add, op_answered, op_begin, ops_end
 from tenure._redis.connections.subscriptions cimport hear
 from tenure._redis.connections.types cimport Op, OpChain, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new
@@ -53,12 +53,12 @@ cdef extern from "<unistd.h>" nogil:
     int usleep(unsigned int microseconds) noexcept
 
 cdef enum:
-    CHAINS = 1024                   # of ops, on their way; more wait where they are, and become one
+    CHAINS = 1024                   # chains of ops in transit; further ops wait and are joined into one chain
     ARRIVALS = 1024
     MAX_CHAINS = 64                 # taken at once
     MAX_EPOLL = 128
     WAKEUP_TOKEN = 0
-    TICK_MS = 10                    # while some client waits for time to pass
+    TICK_MS = 10                    # while a client has a timer running
     RETRY_MS = 1                    # while the loop has no room
     END_LOOK_US = 200
 
@@ -108,10 +108,10 @@ cdef void take_news(ClientSide* s) noexcept nogil:
         blob_release(news)
 
 
-cdef void take_places(ClientSide* s) noexcept nogil:
+cdef void take_addresses(ClientSide* s) noexcept nogil:
     # relaxed, then acquire: most passes find nothing, and one that finds a table sees all of it
-    if s.thread.places.load(memory_order_relaxed) != NULL:
-        side_learn_places(s, s.thread.places.exchange(NULL, memory_order_acquire))
+    if s.thread.addresses.load(memory_order_relaxed) != NULL:
+        side_learn_addresses(s, s.thread.addresses.exchange(NULL, memory_order_acquire))
 
 
 cdef void send_outbox(ClientSide* s) noexcept nogil:
@@ -128,7 +128,7 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
             queue_size(&s.thread.news)) or (not s.ending and s.thread.stopping.load(memory_order_relaxed)):
         return 0
     # relaxed: as above
-    if s.thread.places.load(memory_order_relaxed) != NULL or directory_has_mail(s.front.directory, s.number):
+    if s.thread.addresses.load(memory_order_relaxed) != NULL or directory_has_mail(s.front.directory, s.number):
         return 0
     if s.outbox.first != NULL:
         return RETRY_MS
@@ -158,14 +158,14 @@ cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
     take_arrivals(s)
     take_answers(s)
     take_news(s)
-    take_places(s)
+    take_addresses(s)
     side_serve(s)
     send_outbox(s)
     more = side_flush(s)
     if s.outbox.first != NULL:
         send_outbox(s)                                    # reads that met a key in doubt when their turn came
     side_tick(s)
-    # relaxed, both: numbers for people
+    # relaxed, both: statistics
     s.gauges.passes.fetch_add(1, memory_order_relaxed)
     s.gauges.busy_ns.fetch_add(clock_monotonic_ns() - s.pass_ns, memory_order_relaxed)
     return more and not s.ending
@@ -196,7 +196,7 @@ cdef ClientSide* threads_least_loaded(Front* f) noexcept nogil:
     cdef uint32_t i
     for i in range(1, f.sides_count):
         s = f.sides[i]
-        # relaxed: the loop counts up, and a little less will do
+        # relaxed: only the loop increments it, so a stale value is fine
         clients = s.gauges.clients.load(memory_order_relaxed)
         if (least == NULL or clients < fewest) and queue_size(&s.thread.arrivals) < queue_capacity(&s.thread.arrivals):
             least = s
@@ -205,7 +205,7 @@ cdef ClientSide* threads_least_loaded(Front* f) noexcept nogil:
 
 
 cdef void threads_admit(ClientSide* s, Client* client) noexcept nogil:
-    if queue_push(&s.thread.arrivals, client) == PUSHED:  # the loop alone pushes, and looked for room
+    if queue_push(&s.thread.arrivals, client) == PUSHED:  # only the loop pushes, and it has checked for room
         loop_wakeup_notify(&s.thread.wakeup)
     else:
         client_drop(s, client)
@@ -245,11 +245,11 @@ cdef bint threads_answer(Front* f) noexcept nogil:
     return f.answered_count != 0
 
 
-cdef void threads_tell_places(Front* f, Blob* table, bint wake) noexcept nogil:
+cdef void threads_tell_addresses(Front* f, Blob* table, bint wake) noexcept nogil:
     cdef uint32_t i
     for i in range(1, f.sides_count):
         # acq_rel: the thread that takes it sees all of it; a table that was not taken is released
-        blob_release(f.sides[i].thread.places.exchange(blob_retain(table), memory_order_acq_rel))
+        blob_release(f.sides[i].thread.addresses.exchange(blob_retain(table), memory_order_acq_rel))
         if wake:
             loop_wakeup_notify(&f.sides[i].thread.wakeup)
 
@@ -309,7 +309,8 @@ cdef bint all_quiet(Front* f) noexcept nogil:
 
 cdef void threads_end(Front* f) noexcept nogil:
     cdef bint quiet, left
-    while threads_answer(f):                              # lists on their way, too: no thread is asked for one after its end
+    # Including errands in transit, so that none is sent to a thread that has ended.
+    while threads_answer(f):
         usleep(END_LOOK_US)
     tell_all_to_stop(f)
     while True:
@@ -422,7 +423,7 @@ cdef void threads_free(Front* f) noexcept nogil:
             queue_free(&s.thread.news)
             loop_wakeup_close(&s.thread.wakeup)
             # relaxed: the thread was joined
-            blob_release(s.thread.places.load(memory_order_relaxed))
+            blob_release(s.thread.addresses.load(memory_order_relaxed))
             side_thread_free(s.thread)
         if s.epoll_fd >= 0:
             close(s.epoll_fd)

@@ -18,7 +18,7 @@ from tenure._redis.commands.pubsub cimport TO_KEY
 from tenure._redis.connections.audience cimport (
     audience_trackers, listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
 )
-from tenure._redis.connections.directory cimport directory_find, directory_has_mail, directory_post, directory_take_mail
+from tenure._redis.connections.client_directory cimport directory_find, directory_has_mail, directory_post, directory_take_mail
 from tenure._redis.connections.say cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.connections.types cimport (
     MOST_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
@@ -149,10 +149,10 @@ cdef void register_key(ClientSide* s, Client* c, Key key) noexcept nogil:
 cdef void for_each_key(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count,
         void (*call)(ClientSide* s, Client* c, Key key) noexcept nogil) noexcept nogil:
-    cdef KeyPlaces places = keys_of(command, arguments, count)
-    while places.first < places.end and not c.tracking.flags & TRACKING_BCAST:
-        call(s, c, arguments[places.first])
-        places.first += places.step
+    cdef KeyPlaces addresses = keys_of(command, arguments, count)
+    while addresses.first < addresses.end and not c.tracking.flags & TRACKING_BCAST:
+        call(s, c, arguments[addresses.first])
+        addresses.first += addresses.step
 
 
 cdef void track_read(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:

@@ -13,9 +13,9 @@ from tenure._store.node cimport Key
 cdef bint is_collecting(const Client* c, const Command* command) noexcept nogil
 # Keeps it. False without memory.
 cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
-# Something was refused: there will be no transaction.
+# A command was refused, so EXEC will fail.
 cdef void break_transaction(Client* c) noexcept nogil
-# One of the five. False without memory; `waits`: it has to wait for what is under way.
+# Runs one of these five commands. False without memory. `waits`: it has to wait for earlier commands.
 cdef bint transact(
     ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count, bint* waits) noexcept nogil
 # Sends a single write of a NOLOOP client as a transaction between author marks (tracking.pxd). False without memory.

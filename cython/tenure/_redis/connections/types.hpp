@@ -19,7 +19,7 @@ struct Monitors;
 struct SlowCommands;
 struct Statistics;
 
-// What a client of any thread has asked of all of them.
+// State that a client on any thread can set for all threads.
 struct FrontOrders {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
@@ -30,7 +30,7 @@ struct FrontOrders {
 inline FrontOrders* front_orders_new() noexcept { return new (std::nothrow) FrontOrders; }
 inline void front_orders_free(FrontOrders* orders) noexcept { delete orders; }
 
-// What a client side counts, each by its name; `types.pxd` says what they mean. CONFIG RESETSTAT lets the first list begin anew.
+// What a client side counts, each by its name; `types.pxd` says what they mean. CONFIG RESETSTAT resets the first list.
 #define TENURE_RESET_COUNTS(each)                                                                                          \
     each(accepted) each(refused) each(commands) each(lease_hits) each(lease_misses) each(read_index_reads)                 \
         each(ended_keys) each(writes) each(forwarded) each(unknown_outcomes) each(protocol_errors) each(overfull)          \
@@ -68,7 +68,7 @@ inline FrontGauges* front_gauges_new() noexcept { return new (std::nothrow) Fron
 inline void front_gauges_free(FrontGauges* gauges) noexcept { delete gauges; }
 
 inline void front_counts_add(FrontCounts* to, const FrontGauges* of) noexcept {
-    // relaxed: numbers for people
+    // relaxed: statistics
 #define TENURE_ADD(name) to->name += of->name.load(std::memory_order_relaxed);
     TENURE_COUNTS(TENURE_ADD)
 #undef TENURE_ADD
@@ -94,17 +94,17 @@ inline void front_counts_since(FrontCounts* counts, const FrontGauges* noted) no
 #undef TENURE_COUNTS
 #undef TENURE_RESET_COUNTS
 
-// What the loop and one thread that serves clients say to each other.
+// The queues and flags between the loop and one I/O thread.
 struct SideThread {
     Queue arrivals;                     // Client*: the loop pushes, the thread pops
     Queue news;                         // Blob*, one reference: messages for its clients; the loop pushes, the thread pops
     Queue answers;                      // Op*, each the first of a chain: the loop pushes, the thread pops
-    LoopWakeup wakeup;                  // the thread sleeps
+    LoopWakeup wakeup;                  // wakes the thread
     pthread_t thread;
     bool started;                       // only for the thread that starts and joins it
     std::atomic<uint32_t> stopping;     // the loop: nothing new is begun from here on
     std::atomic<uint32_t> quiet;        // the thread, once it saw that: nothing more comes into the front end's inbox
-    std::atomic<Blob*> places;          // the newest table of places with one reference, until the thread takes it; or null
+    std::atomic<Blob*> addresses;          // the newest table of places with one reference, until the thread takes it; or null
 };
 
 inline SideThread* side_thread_new() noexcept { return new (std::nothrow) SideThread{}; }

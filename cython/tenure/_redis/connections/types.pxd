@@ -32,7 +32,7 @@ from tenure._net.resp cimport RespLimits, RespParser
 from tenure._net.tls cimport Tls, TlsContext
 from tenure._net.transport cimport Transport
 from tenure._redis.call cimport Command
-from tenure._redis.connections.addresses cimport Place, PlaceBook
+from tenure._redis.connections.addresses cimport MemberAddress, AddressBook
 from tenure._redis.users.users cimport User
 from tenure._store.node cimport Key
 from tenure._store.store cimport Store
@@ -47,12 +47,12 @@ cdef enum:
 
 cdef enum OpKind:
     OP_IS_WRITE = 1                 # waits for apply, here or on the leader
-    OP_IS_READ = 2                  # waits for a quorum, or for a mark in the log
+    OP_IS_READ = 2                  # waits for a quorum, or for the removal of an expired key
     OP_IS_ERRAND = 3                # goes from thread to thread, to the clients of each (client_commands.pxd)
 
 cdef enum Errand:
     ERRAND_LIST = 0
-    ERRAND_KILL = 1                 # `how` 1: of the one at an address, as CLIENT KILL was once
+    ERRAND_KILL = 1                 # `how` 1: the old form of CLIENT KILL, by address
     ERRAND_UNBLOCK = 2              # `how`: UnblockHow
 
 cdef enum UnblockHow:
@@ -64,10 +64,10 @@ cdef enum Hearing:
     HEARS_ALL = 0
     HEARS_NOTHING = 1
     HEARS_BUT_NEXT = 2
-    HEARS_BUT_THIS = 3              # the command at hand gets no reply
+    HEARS_BUT_THIS = 3              # the current command gets no reply
 
 cdef struct Op:
-    Completion completion           # first: a Completion* of an op is the op
+    Completion completion           # must be first, so that a Completion* can be cast to its op
     ClientSide* side                # its owner; never changes
 
     # Only the client side touches these.
@@ -76,7 +76,7 @@ cdef struct Op:
     bint answered                   # it is back, and the client side owns all of it again
     int64_t since_ns                # CLOCK_MONOTONIC of the pass in which it came
     bint tracked                    # its client may cache the reply (tracking.pxd)
-    bint marked                     # its request stands between two author marks (tracking.pxd)
+    bint marked                     # its request is between two author marks (tracking.pxd)
     Vec[char] invalidations         # that have to follow its reply
     Vec[char] queued                # of EXEC: `Transaction.queued`
     bint (*finish)(ClientSide* s, Client* c, Op* op) noexcept nogil     # of a transaction: appends the reply
@@ -88,20 +88,20 @@ cdef struct Op:
     bint unheard                    # its client wants no reply
     bint is_watch                   # its answer holds the versions that the next EXEC checks
     bint blocks                     # it may block without a deadline, and its client's later commands wait
-    uint32_t abandoned              # ... its client is gone: said by the client side while the op side has it
-    uint32_t seat                   # its client's slot, by which its requests are known as those of one connection
+    uint32_t abandoned              # ... its client is gone; set by the client side while the op side has it
+    uint32_t seat                   # its client's slot, which identifies the requests of one connection
     uint64_t number                 # of OP_IS_ERRAND: its client
     int32_t code                    # Code or Outcome
     uint8_t errand                  # of OP_IS_ERRAND
     uint8_t how                     # ...
-    uint8_t unblocked               # of one that waits for a key: CLIENT UNBLOCK ended it (UnblockHow)
+    uint8_t unblocked               # for a blocked command: CLIENT UNBLOCK ended it (UnblockHow)
     uint32_t found                  # of OP_IS_ERRAND: clients that matched
     uint32_t visited                # ... sides asked so far
     uint64_t leader                 # a hint that came with the code
     uint64_t held_bytes             # what it may hold until it is answered: its request and its reply
     Blob* payload                   # of a write: the request; owned
     Blob* value                     # ... and its reply; owned
-    Blob* withdrawal                # of one that waits for a lock: what gives it back; owned
+    Blob* withdrawal                # for a command that waits for a lock: the request that releases it; owned
     Vec[char] reply                 # of a request that was refused while others were under way, or of OP_IS_ERRAND
     const Command* command
     char* request                   # of a read: its slices and their bytes, one allocation; owned
@@ -130,7 +130,7 @@ cdef struct Subscription:
     bint catches_up                 # a transaction has just made it, and it has not seen `Transaction.missed` yet
 
 cdef enum SessionCommand:
-    # `Command.session`; 0: it is none.
+    # The values of `Command.session`; 0: not a session command.
     SESSION_AUTH = 1
     SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC, SESSION_HELLO, SESSION_INFO
     SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_ROLE
@@ -139,7 +139,7 @@ cdef enum SessionCommand:
 
 cdef struct Transaction:
     # See transactions.pyx.
-    bint open                       # MULTI has come
+    bint open                       # MULTI was received
     bint broken                     # something was refused since
     bint writes                     # a queued command may change the store
     bint defers                     # a queued command concerns the connection
@@ -149,7 +149,7 @@ cdef struct Transaction:
     uint32_t watches_under_way
     uint32_t watched_count
     uint32_t parts_count
-    Vec[char] watched               # as `request.pxd` has them, both
+    Vec[char] watched               # this and the next field are in the format of `request.pxd`
     Vec[char] parts
     Vec[char] queued                # for each part: its command, and the arguments if this member needs them again
     Vec[char] missed                # news since an EXEC that `subscribes` left
@@ -204,14 +204,14 @@ cdef struct Client:
     int32_t protocol                # 2 or 3
     bint authenticated
     User* user                      # null: the user `default`, without stored rules (authentication.pxd)
-    bint ready                      # stands in ClientSide.ready
-    bint dirty                      # stands in ClientSide.dirty
+    bint ready                      # it is in ClientSide.ready
+    bint dirty                      # it is in ClientSide.dirty
     bint readable                   # the socket may hold bytes
     bint request_waits              # a parsed request that may not begin yet
     bint stalled                    # its input is not parsed, because it has too much under way
     bint closing                    # nothing more is read; closes once the output is sent
     bint full                       # it reads no replies, and its buffered input has reached the limit
-    int64_t taken_ns                # when it last took a part of a reply, or became full
+    int64_t taken_ns                # when it last read a part of a reply, or became full
     uint32_t database
     bint lingering                  # our side is shut down; what still comes is thrown away
     bint at_end                     # the client shut its side down
@@ -249,7 +249,7 @@ cdef struct FrontConfig:
     uint32_t max_ops                # of one client
     uint64_t max_ops_bytes          # that the commands of one client may hold, with their replies, before it is not read
     uint64_t max_output_bytes       # of one client, before its commands wait
-    uint64_t max_backlog_bytes      # that a client may send without taking what it is sent, before it is closed
+    uint64_t max_backlog_bytes      # input that a client may send without reading replies, before it is closed
     int64_t time_limit_ns           # of a command
     const char* password            # may be null
     size_t password_size
@@ -271,7 +271,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Number forwarded                # of these, begun while another member led
         Number unknown_outcomes
         Number protocol_errors
-        Number overfull                 # clients that were closed since they took no replies
+        Number overfull                 # clients that were closed because they read no replies
         Number keys_found
         Number keys_absent
         Number expired_keys             # that this member removed as a leader
@@ -302,7 +302,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         bint started
         atomic[uint32_t] stopping
         atomic[uint32_t] quiet
-        atomic[Blob*] places
+        atomic[Blob*] addresses
         Queue news
 
     # Opaque here: their headers are slow to compile, so only the modules that use them include them.
@@ -339,7 +339,8 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
 
 
 cdef struct ClientSide:
-    # One thread's share of the clients. Its thread alone touches it, but for what never changes, the gauges and `thread`.
+    # One thread's share of the clients. Its thread alone touches it, except for what never changes, the gauges and
+    # `thread`.
     Front* front
     SideThread* thread              # null: the loop's own
     FrontGauges* gauges
@@ -357,19 +358,19 @@ cdef struct ClientSide:
     Client* dead
     Vec[Client*] ready              # have something to do this pass
     Vec[Client*] dirty              # have something to send
-    Vec[Key] arguments              # of the request at hand
+    Vec[Key] arguments              # of the current request
     Vec[char] refusal               # scratch
     Op* free_ops
     OpChain outbox                  # of a thread: for the loop
     uint64_t away                   # of a thread: its ops that are not back yet
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     int64_t now_ms                  # the group's time when the pass began
-    Listeners* listeners            # of its clients
+    Listeners* listeners            # the subscriptions of its clients
     uint64_t tracked                # keys that are registered for its clients (tracking.pyx)
     uint64_t users_version          # of the group's users, as this side knows them (authentication.pyx)
     int64_t users_checked_at         # the applied index at which it last checked for a newer version
-    Blob* places                    # a table of `addresses.pyx`, the newest that came here; one reference
-    Place leader                    # the last one whose place was known; port 0: none yet
+    Blob* addresses                    # a table of `addresses.pyx`, the newest that came here; one reference
+    MemberAddress leader                    # the last one whose place was known; port 0: none yet
     uint64_t keys_found
     uint64_t keys_absent
     Vec[Client*] broadcasts         # its clients that track by prefix
@@ -383,13 +384,13 @@ cdef struct Front:
     # The op side, which only the loop touches, and the constants that all sides share.
     FrontConfig config
     char* password                  # owned copies of what the configuration points to
-    uint32_t holders                # the host, and Python objects that read its numbers
+    uint32_t holders                # references: the host, and Python objects that read its counters
     Member* member
     Store* store                    # a holder of its own
     ClientSide** sides              # the first is the loop's own; then one for each thread
     uint32_t sides_count
     FrontInbox* inbox               # from the threads; null without any
-    LoopWakeup* wakeup              # the loop sleeps
+    LoopWakeup* wakeup              # wakes the loop
     int64_t started_ns
     FrontGauges* noted              # the counts when CONFIG RESETSTAT last came; any thread
     uint32_t port
@@ -406,7 +407,7 @@ cdef struct Front:
     const Evaluator* evaluator      # the host's
     Transport* transport            # the host's
     uint32_t token_tag              # the highest byte of its epoll tokens
-    uint32_t place_kind             # of data frames: where this member's clients are
+    uint32_t address_kind             # the kind of data frame that carries this member's Redis address
     FrontGauges* gauges             # those of the loop's own side
     OpChain* answered               # by side: on their way to its thread
     uint32_t answered_count         # sides with a chain that is not empty
@@ -418,24 +419,24 @@ cdef struct Front:
     Directory* directory            # any thread
     uint64_t mark_secret            # random: tells this front end's author marks from all others (tracking.pxd)
     uint64_t author                 # the client whose marked changes are being applied; 0: none of this front end's
-    uint32_t audience_kind          # of data frames: the other members' subscriber counts
+    uint32_t audience_kind          # the kind of data frame that carries subscriber counts
     uint32_t audience_told          # `news` of it
     Vec[char] news                  # messages of this pass (subscriptions.pyx)
     Vec[Blob*]* untold              # by side: news for which a thread's queue had no room yet
-    PlaceBook book                  # where the clients of other members are
-    uint64_t told_revision          # of the book, when the sides last got a table; and so on
+    AddressBook book                  # the Redis addresses of the other members
+    uint64_t told_revision          # this and the next fields: the state when the sides last got a table
     uint64_t told_configuration
     uint64_t told_leader
     uint64_t users_told             # the version of the group's users that all sides were notified of
-    int64_t tell_places_ns          # CLOCK_MONOTONIC: when the members' progress is next published
+    int64_t tell_addresses_ns          # CLOCK_MONOTONIC: when the members' progress is next published
     uint64_t next_client_id
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     OpList timed                    # without an outcome, by deadline
     OpList blocked                  # blocking ops, which have no deadline, in order of arrival
-    uint32_t abandoned              # how many clients of threads went while they were blocked (`note_abandoned`)
+    uint32_t abandoned              # how many clients of I/O threads disconnected while blocked (`note_abandoned`)
     uint32_t abandoned_seen
     ReadBatch* reads                # of this pass; null: none yet
-    ReadBatch* reads_again          # found no leader; asked for anew with the next tick
+    ReadBatch* reads_again          # found no leader; retried at the next tick
 
 
 cdef inline void remove_client(Vec[Client*]* clients, const Client* c) noexcept nogil:

@@ -1,4 +1,4 @@
-// Sums of floats as Redis makes them: in the longest format there is, written with 17 digits behind the point and without zeros at the end.
+// Adds floats as Redis does: as long doubles, formatted with 17 decimals and without trailing zeros.
 #pragma once
 #include <cctype>
 #include <cerrno>
@@ -31,7 +31,7 @@ inline int spell_long(long double value, char* into) {
     return n;
 }
 
-// How many characters the sum takes in `into`; 0: one is no number; -1: the sum is none. An empty `a` is 0.
+// Returns the length of the sum in `into`; 0: an operand is not a number; -1: the sum is not finite. An empty `a` is 0.
 inline int add_floats(const char* a, std::size_t a_size, const char* b, std::size_t b_size, char* into) {
     long double x = 0, y;
     if ((a_size != 0 && !read_float(a, a_size, &x)) || !read_float(b, b_size, &y)) return 0;

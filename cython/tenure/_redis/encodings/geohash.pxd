@@ -7,7 +7,7 @@ from libc.stdint cimport uint32_t, uint64_t
 
 cdef struct Place:
     double longitude            # degrees, -180 to 180
-    double latitude             # ... to 85.05112878 on both sides: what a square map shows
+    double latitude             # degrees, up to 85.05112878 either way: the limit of the Mercator projection
 
 cdef struct Cell:
     # Scores from `first` to below `end`.
@@ -19,9 +19,9 @@ cdef enum:
 
 cdef bint is_on_the_map(Place place) noexcept nogil
 cdef uint64_t place_score(Place place) noexcept nogil
-cdef Place place_at(uint64_t score) noexcept nogil          # the middle of what has this score
+cdef Place place_at(uint64_t score) noexcept nogil          # the centre of this score's cell
 cdef void place_geohash(Place place, char* into) noexcept nogil     # 11 letters, of the usual geohash
 cdef double distance_between(Place a, Place b) noexcept nogil       # metres
 cdef double latitude_distance(double a, double b) noexcept nogil
-# Cells that hold every place at most so many metres away to the sides, and up and down. How many.
+# Finds the cells that cover a box of the given half width and half height in metres. Returns their count.
 cdef uint32_t cells_around(Place place, double aside, double along, Cell* cells) noexcept nogil

@@ -23,7 +23,7 @@ cdef bint is_on_the_map(Place place) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- scores
 
 cdef uint64_t spread(uint64_t bits) noexcept nogil:
-    """A zero before each of 32 bits."""
+    """Insert a zero bit before each of 32 bits."""
     bits = (bits | bits << 16) & <uint64_t>0x0000FFFF0000FFFF
     bits = (bits | bits << 8) & <uint64_t>0x00FF00FF00FF00FF
     bits = (bits | bits << 4) & <uint64_t>0x0F0F0F0F0F0F0F0F
@@ -89,7 +89,7 @@ cdef double distance_between(Place a, Place b) noexcept nogil:
 
 
 cdef uint32_t cells_around(Place place, double aside, double along, Cell* cells) noexcept nogil:
-    """The finest grid of which two rows and two columns are enough."""
+    """Use the finest grid in which two rows and two columns cover the area."""
     cdef double up = along / RADIUS * (180 / M_PI) + 1e-6, edge, ratio, east
     cdef double south = max(place.latitude - up, -TOP), north = min(place.latitude + up, TOP)
     cdef int64_t rows[2]

@@ -27,13 +27,13 @@ cdef inline bint is_dense(Key value) noexcept nogil:
     return value.bytes[4] == 0
 
 cdef inline bint has_count(Key value) noexcept nogil:
-    """The stored count holds: code that changes a register must remove it."""
+    """Whether the cached count is valid. Code that changes a register must invalidate it."""
     return not value.bytes[15] & 0x80
 
 # Raises each register to what the string has. False: it is damaged.
 cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil
 cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil
-# Which register a thing belongs to, and what it remembers then.
+# Computes an element's register and the value that it sets there.
 cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil
 # Four of them as the three bytes that they are in the dense form, which begin at SKETCH_HEAD + 3 * group.
 cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil

@@ -55,7 +55,7 @@ cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef void merge_dense(uint8_t* registers, const uint8_t* bytes) noexcept nogil:
-    """Four registers lie in three bytes."""
+    """Three bytes hold four registers."""
     cdef uint32_t i, word, k
     for i in range(0, <uint32_t>REGISTERS, 4):
         word = bytes[0] | <uint32_t>bytes[1] << 8 | <uint32_t>bytes[2] << 16

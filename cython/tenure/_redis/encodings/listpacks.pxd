@@ -2,7 +2,7 @@
 
     listpack   size u32, count u16, elements, FF
     element    0nnnnnnn; 10llllll bytes; 110nnnnn n8; 1110llll l8 bytes; F0 l32 bytes; F1 n16; F2 n24; F3 n32; F4 n64
-               and behind it its size, for reading backwards
+               followed by its size, for reading backwards
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -16,8 +16,8 @@ cdef struct Piece:
     char text[24]               # ... spelled
 
 cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
-cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil    # False at the end, and where it is bad
-cdef int64_t listpack_number(Reading* r) noexcept nogil             # the next one, which must be one
+cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil    # False at the end, or if it is damaged
+cdef int64_t listpack_number(Reading* r) noexcept nogil             # the next element, which must be a number
 cdef Key piece_bytes(Piece* piece) noexcept nogil                   # valid while the piece stays where it is
 
 # Writing: elements first, then `listpack_end` puts the head in front.

@@ -1,6 +1,7 @@
 """Positions: the keys that order a list's elements. There is always one before, after, and between any two.
 
-    position = a whole number, spelled so that bytes order as numbers do, and then any bytes that make it lie between two others
+    position = a whole number, encoded so that bytes order as numbers do, and then any bytes that make it lie between
+    two others
 
     number 0: 80.  n > 0: 80 + how many bytes it takes, then these, the highest first.  n < 0: 7F + 1 - that many, then
     those of n - 1 inverted
@@ -13,9 +14,6 @@ from libc.stdint cimport int64_t, uint32_t
 
 from tenure._store.node cimport Key
 
-cdef enum:
-    POSITION_BYTES = 64         # of those that are made here; what lies between two long ones may be longer than these
-
 cdef struct Position:
     char bytes[256]
     uint32_t size
@@ -26,7 +24,7 @@ cdef inline Key position_key(Position* p) noexcept nogil:
     key.size = p.size
     return key
 
-# Of the whole number that is `step` behind that of `key` (no bytes: 0).
+# The position whose whole number is `step` after that of `key` (empty: 0).
 cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil
-# low < it < high. False: it would be too long, and the list has to be spelled anew.
+# Finds a position between `low` and `high`. False: it would be too long, and the list must be renumbered.
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil

@@ -36,14 +36,14 @@ cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil:
 
 
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil:
-    """No part that is added ends in a zero byte, so there is always room behind `low`."""
+    """No part that is added ends in a zero byte, so there is always room after `low`."""
     cdef uint32_t size = low.size
     cdef uint8_t next_byte
     if high.size >= sizeof(into.bytes) - 2 or low.size >= sizeof(into.bytes) - 2:
         return False
     memcpy(into.bytes, low.bytes, low.size)
     if high.size > low.size and starts_with(high, low):
-        # zeros that `high` goes on with must stand here too; then half of its first other byte
+        # copy the zeros with which `high` continues, then take half of its first non-zero byte
         while high.bytes[size] == 0:
             into.bytes[size] = 0
             size += 1

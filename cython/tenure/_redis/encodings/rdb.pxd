@@ -12,7 +12,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.node cimport Key
 
 cdef enum Value:
-    # What stands in front of a value.
+    # The type byte before a value.
     VALUE_STRING = 0
     VALUE_LIST = 1
     VALUE_SET = 2
@@ -38,9 +38,9 @@ cdef struct Reading:
     const uint8_t* at
     const uint8_t* end
     bint bad
-    Vec[char*] unpacked         # strings that do not lie in what is read
-    uint64_t most               # bytes that one of them may have
-    uint64_t too_large          # ... and that one would have had: it is `bad`
+    Vec[char*] unpacked         # strings that are not in the input as they are
+    uint64_t most               # the size limit of one string
+    uint64_t too_large          # the size of a string that exceeded it; `bad` is set
 
 cdef struct Writing:
     Vec[char] bytes
@@ -48,7 +48,7 @@ cdef struct Writing:
 
 cdef void reading_begin(Reading* r, Key bytes) noexcept nogil
 cdef void reading_release(Reading* r) noexcept nogil
-cdef const uint8_t* read_bytes(Reading* r, uint64_t size) noexcept nogil     # null: there are not so many
+cdef const uint8_t* read_bytes(Reading* r, uint64_t size) noexcept nogil     # null if fewer bytes are left
 cdef uint64_t read_length(Reading* r) noexcept nogil
 cdef uint64_t read_little(Reading* r, uint32_t bytes) noexcept nogil         # the lowest byte first
 cdef Key read_string(Reading* r) noexcept nogil             # valid until the reading is released

@@ -138,7 +138,7 @@ cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t siz
         count += 2
         if back > done or done + count > size:
             return False
-        while count:            # it may reach into what it writes
+        while count:            # the copy may overlap its own output
             into[done] = into[done - back]
             done += 1
             count -= 1

@@ -8,5 +8,5 @@ from tenure._redis.encodings.rdb cimport Reading, Value, Writing
 from tenure._redis.encodings.stream_records cimport Stream
 
 cdef void stream_write(Writing* w, const Stream* s) noexcept nogil
-# With `applies` into a key that is free, else only to see whether it is whole. False: there is no room.
+# With `applies`, stores it in a free key; otherwise only validates it. False: there is no room.
 cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil

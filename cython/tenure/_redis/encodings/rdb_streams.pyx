@@ -339,7 +339,7 @@ cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept 
         s.head.deleted = read_id(r)
         s.head.added = read_length(r)
     if applies and entry_at_end(s, True, &top) and id_compare(id_in(&top), s.head.last) > 0:
-        s.head.last = id_in(&top)       # new entries come behind all others, whatever the dump says
+        s.head.last = id_in(&top)       # new entries must follow all others, whatever the dump says
     count = read_length(r)
     while room and count and not r.bad:
         room = read_group(r, s, kind, applies)

@@ -1,5 +1,5 @@
-// The keys at which scans of this process will go on, by the numbers that stand for them. A scan that finds an entry in use
-// does without it: no thread waits, and a child that was forked in between is only forgetful.
+// The keys at which this process's scans continue, by cursor. A scan that finds an entry in use skips the cache. So no
+// thread waits, and a child that was forked in between merely loses that entry.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -16,7 +16,7 @@ struct RememberedCursor {
     char bytes[REMEMBERED_BYTES];
 };
 
-static RememberedCursor remembered[4096];  // memory is taken as places are used
+static RememberedCursor remembered[4096];  // pages are only allocated when they are used
 
 inline RememberedCursor* cursor_enter(std::uint64_t name) noexcept {
     RememberedCursor* place = &remembered[(name >> 24) % 4096];

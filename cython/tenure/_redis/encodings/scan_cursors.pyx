@@ -42,7 +42,7 @@ cdef inline bint is_named(const Cursor* cursor, uint32_t shape, uint64_t digest)
 
 cdef bint search_around(
         Cursor* cursor, const char* base, uint32_t root, uint32_t shape, uint64_t name, uint64_t rank) noexcept nogil:
-    """Outwards from a rank, until the key of that name is found."""
+    """Search outwards from a rank until the cursor's key is found."""
     cdef uint64_t digest = name - rank_part(name)
     cdef Cursor behind
     cdef uint32_t _i

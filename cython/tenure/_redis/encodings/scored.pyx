@@ -25,7 +25,7 @@ NOTHING.size = 0
 
 cdef uint64_t score_order(double score) noexcept nogil:
     cdef uint64_t bits
-    score += 0.0                # of the two zeros the positive one
+    score += 0.0                # turns negative zero into positive zero
     memcpy(&bits, &score, SCORE_BYTES)
     return ~bits if bits & SIGN else bits | SIGN
 

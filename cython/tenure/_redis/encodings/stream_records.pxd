@@ -9,7 +9,7 @@
     06 group consumer id                the same by consumer; no value
 
 An id is two numbers of 8 bytes. Groups and consumers have numbers of 4 bytes, which are never given out again: so what is
-pending takes little room. All are spelled with the highest byte first, and everything of one kind stands in order.
+pending takes little room. All numbers are big-endian, so the records of each kind are sorted.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -31,10 +31,10 @@ cdef struct Id:
     uint64_t ms
     uint64_t sequence
 
-# The next four are values as they are stored: without gaps.
+# The next four structs are stored as they are, without padding.
 cdef struct StreamHead:
     Id last
-    Id deleted                  # the highest that XDEL took out
+    Id deleted                  # the highest id that XDEL removed
     uint64_t added              # entries, ever
     uint64_t groups             # ever
 
@@ -77,9 +77,9 @@ cdef inline bint id_is_zero(Id id) noexcept nogil:
 cdef Id id_of(uint64_t ms, uint64_t sequence) noexcept nogil
 cdef bint id_step(Id* id, bint back) noexcept nogil             # False: there is none beyond
 cdef void say_id(Call* c, Id id) noexcept nogil
-# `sequence`: when the text has none.
+# `sequence` is used if the text has none.
 cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil
-cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # False: the reply says that it is none
+cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # False: it is invalid, and the reply says so
 # An end of a range: `-`, `+`, `(` before an id that is not part of it.
 cdef bint take_bound(Call* c, Key text, bint begins, Id* id) noexcept nogil
 
@@ -87,7 +87,8 @@ cdef bint take_bound(Call* c, Key text, bint begins, Id* id) noexcept nogil
 
 cdef RecordKey kind_key(Kind kind) noexcept nogil
 cdef RecordKey entry_key(Id id) noexcept nogil
-cdef RecordKey group_key(Kind kind, uint64_t group) noexcept nogil                      # what all of a group begin with
+# The prefix of a group's records.
+cdef RecordKey group_key(Kind kind, uint64_t group) noexcept nogil
 cdef RecordKey consumer_key(Kind kind, uint64_t group, uint64_t consumer) noexcept nogil
 cdef RecordKey pending_key(uint64_t group, Id id) noexcept nogil
 cdef RecordKey held_key(uint64_t group, uint64_t consumer, Id id) noexcept nogil
@@ -102,9 +103,10 @@ cdef bint stream_open(Stream* s, Call* c, Key key) noexcept nogil
 cdef bint stream_read(Stream* s, Call* c, Key key) noexcept nogil
 cdef bint record_find(const Stream* s, const RecordKey* key, Element* element) noexcept nogil
 cdef uint64_t records_below(const Stream* s, const RecordKey* key) noexcept nogil
-cdef uint64_t records_count(const Stream* s, const RecordKey* prefix) noexcept nogil    # that begin so
+# Counts the records with this prefix.
+cdef uint64_t records_count(const Stream* s, const RecordKey* prefix) noexcept nogil
 cdef void records_seek(const Stream* s, const RecordKey* key, Walk* w) noexcept nogil
-# The element at a walk, if it begins so.
+# The walk's current element, if it has this prefix.
 cdef bint record_at(const Walk* w, const RecordKey* prefix, Element* element) noexcept nogil
 cdef uint64_t entries_count(const Stream* s) noexcept nogil
 cdef uint64_t entries_between(const Stream* s, Id first, Id last) noexcept nogil
@@ -117,14 +119,16 @@ cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending)
 
 cdef bint record_put(Stream* s, const RecordKey* key, const void* value, uint32_t size) noexcept nogil
 cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil
-cdef bint records_drop(Stream* s, const RecordKey* prefix) noexcept nogil               # all that begin so
-cdef bint head_put(Stream* s) noexcept nogil                                            # makes the stream, if there is none
+# Drops all records with this prefix.
+cdef bint records_drop(Stream* s, const RecordKey* prefix) noexcept nogil
+# Creates the stream if necessary.
+cdef bint head_put(Stream* s) noexcept nogil
 cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil
 cdef bint group_put(Stream* s, Key name, const Group* group) noexcept nogil
 cdef bint group_drop(Stream* s, Key name) noexcept nogil
 cdef bint consumer_put(Stream* s, const Group* group, Key name, const Consumer* consumer) noexcept nogil
 cdef bint consumer_drop(Stream* s, const Group* group, Key name) noexcept nogil
-# The consumer of that name has been seen now; it is made when there is none.
+# Marks the named consumer as seen now, and creates it if necessary.
 cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consumer* consumer) noexcept nogil
 cdef bint pending_put(Stream* s, uint64_t group, Id id, const Pending* pending) noexcept nogil
 cdef bint pending_drop(Stream* s, uint64_t group, Id id) noexcept nogil                 # False also when it is not there

@@ -30,7 +30,7 @@ cdef bint id_step(Id* id, bint back) noexcept nogil:
         return False
     if id.sequence == edge:
         id.ms += -1 if back else 1
-    id.sequence += -1 if back else 1        # around the edge as well
+    id.sequence += -1 if back else 1        # wraps around
     return True
 
 
@@ -328,7 +328,7 @@ cdef bint consumer_put(Stream* s, const Group* group, Key name, const Consumer* 
 
 
 cdef bint consumer_drop(Stream* s, const Group* group, Key name) noexcept nogil:
-    """With all that it holds."""
+    """Remove a consumer and its pending entries."""
     cdef Consumer consumer
     cdef RecordKey held, pending, by_number
     cdef Element element

@@ -1,11 +1,11 @@
 """The Lua C API, loaded at run time from a third-party library.
 
-lupa's extension module for LuaJIT has the whole C interface of Lua 5.1 and shows it, so nothing of Lua is built or shipped
-here. The file is opened once, while this module is imported; without it `lua.newstate` is null, and `lua_missing` says
-what to install. Any thread may call, each with a state of its own.
+lupa's extension module for LuaJIT has the whole C interface of Lua 5.1 and exports it, so nothing of Lua is built or
+shipped here. The file is opened once, while this module is imported; without it `lua.newstate` is null, and
+`lua_missing` says what to install. Any thread may call, each with a state of its own.
 
-An error of Lua unwinds the stack like an exception: what calls these functions holds nothing that has to be given back,
-and runs inside of a protected call or a coroutine.
+An error of Lua unwinds the stack like an exception: callers of these functions must hold nothing that needs freeing,
+and must run inside a protected call or a coroutine.
 """
 
 from libc.stdint cimport int64_t
@@ -16,9 +16,7 @@ cdef enum:
     LUA_REGISTRY = -10000       # pseudo-indexes
     LUA_GLOBALS = -10002
     LUA_UPVALUES = -10002       # minus the number of the value, from 1
-    LUA_MANY = -1               # as many results as there are
     LUA_COUNT_HOOK = 8
-    LUA_COLLECT = 2             # of `gc`
 
 cdef enum LuaStatus:
     LUA_DONE = 0
@@ -40,7 +38,7 @@ cdef struct Place:
     const char* name
     const char* name_what
     const char* what            # "Lua", "C", "main"
-    const char* source          # with the sign in front
+    const char* source          # with its prefix character
     int line
     int upvalues
     int first_line

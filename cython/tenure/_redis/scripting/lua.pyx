@@ -23,7 +23,7 @@ cdef int take(void* library, const char* name, void** into) except -1:
 
 
 def scripts_lacking() -> str | None:
-    """What scripts need and have not got; None: nothing."""
+    """What is missing for scripts to run, or None."""
     return None if missing == NULL else (<bytes>missing).decode().removeprefix("ERR Scripts ")
 
 
@@ -39,7 +39,7 @@ def library_path() -> str | None:
 
 
 def open_library(path: str) -> None:
-    """Takes what scripts need from a shared library that has LuaJIT 2.1. ImportError: it has not."""
+    """Load the Lua functions from a shared library with LuaJIT 2.1. Raises ImportError if it lacks them."""
     global lua, missing
     cdef Lua found
     cdef bytes name = path.encode()

@@ -3,7 +3,7 @@
 `redis.call` makes a nested call on the script's state. Lua's strings serve as arguments without a copy, and the reply
 becomes a Lua value at once. Commands are cached by the address of their name, which Lua interns.
 
-What only a connection can answer is refused, but for the few things that scripts do ask: their database, the time.
+What only a connection can answer is refused, except for the few things that scripts do ask: their database, the time.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uintptr_t
@@ -34,7 +34,7 @@ from tenure._store.effects cimport WHOLE_WRITE
 from tenure._store.node cimport OWN_DATABASE, Key
 
 cdef enum:
-    NUMBER_BYTES = 32           # of a spelled argument
+    NUMBER_BYTES = 32           # of a number that is passed as an argument
     MOST_NAME = 1024            # of a function
     LOOK_STEPS = 4096
 
@@ -42,8 +42,7 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------------- endings
 
 cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil:
-    """Between Lua and a function of its libraries that called it back there is no way out but an error; then it is tried
-    again with every instruction."""
+    """Inside a callback from a library function, only an error can leave the script. So retry at every instruction."""
     if i.outcome == OUTCOME_OPEN:
         i.outcome = outcome
     if lua.isyieldable(L):
@@ -60,8 +59,9 @@ cdef int stop(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
-    """On a busy machine time passes also for a thread that does not run: once it seems to be too much, what the thread
-    itself has used counts."""
+    """On a busy machine, time also passes while the thread is not running. Once the limit seems exceeded, count only
+    the thread's CPU time.
+    """
     cdef timespec own
     cdef int64_t own_ns
     if now_ns < i.slice_end_ns + MOST_HELD_NS:
@@ -125,8 +125,8 @@ cdef void say_select(Call* c) noexcept nogil:
         say_ok(c)
 
 
-cdef bint say_ourselves(Call* c) noexcept nogil:
-    """Answers what the table leaves to connections; False: this is not one of those."""
+cdef bint say_connection_command(Call* c) noexcept nogil:
+    """Answer the few connection commands that scripts may use. False for any other."""
     cdef Key name = c.arguments[0]
     if is_word(name, b"time") and c.count == 1:
         say_time(c)
@@ -174,8 +174,9 @@ cdef const char* take_arguments(State* L, Interpreter* i, int count) noexcept no
 
 
 cdef const Command* find_command(State* L, Interpreter* i, int count) noexcept nogil:
-    """By the address of its name; strings whose addresses are remembered are kept alive. Not those of commands with
-    subcommands, which the second word tells apart."""
+    """Cache commands by the address of their name, and keep those strings alive. Commands with subcommands are not
+    cached, because the second word selects the row.
+    """
     cdef const char* text = i.arguments.data[0].bytes
     cdef uint32_t slot = <uint32_t>((<uintptr_t>text >> 4) ^ (<uintptr_t>text >> 11)) % KEPT_NAMES
     cdef Name* name = &i.names[slot]
@@ -213,7 +214,7 @@ cdef const char* refusal(Interpreter* i, const Command* command, uint32_t count)
 
 
 cdef const char* forbidden(Interpreter* i, const Command* command, uint32_t count) noexcept nogil:
-    """To the user for whom the script runs; null: allowed."""
+    """Check the permissions of the script's user. Returns the error, or null."""
     cdef uint32_t at
     cdef Refusal why = user_may(&i.user, command, i.arguments.data, count, &at)
     if why == ALLOWED:
@@ -259,7 +260,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
     c.undecided = c.full = c.lost = False
     i.reply.clear()
     command = find_command(L, i, count)
-    if (command == NULL or command.run == NULL) and say_ourselves(c):
+    if (command == NULL or command.run == NULL) and say_connection_command(c):
         return finish_call(L, i, raises)
     wrong = refusal(i, command, <uint32_t>count)
     if wrong == NULL and i.restricted:
@@ -305,7 +306,7 @@ cdef int sha1hex(State* L) noexcept nogil:
     if lua.gettop(L) != 1:
         return raise_error(L, b"ERR wrong number of arguments")
     bytes = lua.tolstring(L, 1, &size)
-    sha1_text(bytes, size, text)        # nothing for what is no string
+    sha1_text(bytes, size, text)        # empty for a value that is not a string
     lua.pushlstring(L, text, 40)
     return 1
 
@@ -355,7 +356,7 @@ cdef int setresp(State* L) noexcept nogil:
 
 
 cdef int set_repl(State* L) noexcept nogil:
-    """What a script changes is replicated as a whole, whatever it wishes."""
+    """Has no effect: a script's changes are always replicated as a whole."""
     cdef double flags
     if lua.gettop(L) != 1:
         return raise_error(L, b"ERR redis.set_repl() requires two arguments.")
@@ -366,7 +367,7 @@ cdef int set_repl(State* L) noexcept nogil:
 
 
 cdef int log_(State* L) noexcept nogil:
-    """Checks and forgets: a script that is tried again would say everything twice."""
+    """Checks its arguments but logs nothing: a script that is retried would log everything twice."""
     cdef double level
     if lua.gettop(L) < 2:
         return raise_error(L, b"ERR redis.log() requires two arguments or more.")
@@ -444,7 +445,7 @@ cdef bint is_plain_name(const char* text, size_t size) noexcept nogil:
 
 
 cdef struct Registered:
-    # Places on the stack; 0: not given.
+    # Stack positions; 0: not given.
     int name
     int callback
     int description
@@ -479,7 +480,7 @@ cdef const char* take_named(State* L, Registered* f) noexcept nogil:
     if lua.type(L, 1) != LUA_TABLE:
         return (b"ERR calling redis.register_function with a single argument is only applicable to Lua table"
                 b" (representing named arguments).")
-    lua.settop(L, 4)            # places for three values
+    lua.settop(L, 4)            # slots for three values
     lua.pushnil(L)
     while lua.next(L, 1):
         if lua.type(L, -2) != LUA_STRING:
@@ -541,7 +542,7 @@ cdef Key string_at(State* L, int at) noexcept nogil:
 
 
 cdef int register_function(State* L) noexcept nogil:
-    """Into the table of the library that is loaded, by its name in lower case, and into `functions`, for the state."""
+    """Register a function: in the loading library's table by its lower-case name, and in `functions` for the state."""
     cdef Interpreter* i = interpreter_of(L)
     cdef Registered f
     cdef const char* wrong

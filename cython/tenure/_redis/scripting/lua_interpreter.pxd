@@ -19,10 +19,10 @@ from tenure._store.node cimport Key
 cdef enum:
     SHA_BYTES = 40              # as text
     KEPT_SCRIPTS = 500
-    SLOTS = 2048                # of what finds them
+    SLOTS = 2048                # of the hash tables that find scripts
     KEPT_NAMES = 64             # of commands
-    MOST_STACK = 256 << 10      # of the thread's, for functions of C and Lua that call each other
-    MOST_HELD_NS = 125000000    # a script that cannot pause: in MULTI, or while a function of a library is at work
+    MOST_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
+    MOST_HELD_NS = 125000000    # the limit for a script that cannot pause: in MULTI, or inside a library function
 
 cdef enum ScriptFlags:
     SCRIPT_NO_WRITES = 1 << 0
@@ -30,15 +30,15 @@ cdef enum ScriptFlags:
     SCRIPT_ALLOW_STALE = 1 << 2
     SCRIPT_NO_CLUSTER = 1 << 3
     SCRIPT_CROSS_SLOT = 1 << 4
-    SCRIPT_DECLARED = 1 << 5    # it said which it has: Redis is stricter with those
+    SCRIPT_DECLARED = 1 << 5    # it declared its flags; Redis is stricter with such scripts
 
 cdef struct Script:
     char sha[SHA_BYTES]
     bint is_library             # of functions; else a script for EVAL
     uint32_t flags
     int32_t reference           # of its function, or of its functions' table, in the state
-    bint writes                 # it was seen to ask for changes: no use to try it as a read
-    uint64_t known              # digest of the group's own database in which it stood when last looked for
+    bint writes                 # it has written before, so it is not tried as a read
+    uint64_t known              # digest of the group's own database when the script was last found there
     char* text
     uint32_t text_size
 
@@ -50,7 +50,7 @@ cdef enum Outcome:
     OUTCOME_GIVEN_UP = 4        # its caller has given up
 
 cdef struct Name:
-    const char* text            # of a string that the state keeps: its address is its name
+    const char* text            # an interned string that the state keeps alive, identified by its address
     const Command* command
 
 cdef struct Interpreter:
@@ -61,7 +61,7 @@ cdef struct Interpreter:
     int32_t names_reference     # what scripts see as globals, behind their guard
     int32_t globals_reference   # ... the guard
     int32_t library_reference   # the same for libraries, which see little while they are loaded
-    int32_t loading_reference   # ... what turns that on and off
+    int32_t loading_reference   # ... the function that switches that restriction
     int32_t kept_names_reference
     Allocate allocate           # the state's own allocator, which is asked within limits
     void* allocate_data
@@ -69,7 +69,7 @@ cdef struct Interpreter:
     Hook hook
     Interpreter* next           # spare ones
     Vec[Script] scripts
-    uint16_t by_text[SLOTS]     # 0, or one more than its place in `scripts`
+    uint16_t by_text[SLOTS]     # 0, or its index in `scripts` plus one
     uint16_t by_sha[SLOTS]
     Name names[KEPT_NAMES]
     # Settings of cjson, which last as long as a script
@@ -105,12 +105,12 @@ cdef struct Interpreter:
     bint wrote
     bint failed                 # `text` is the error
     Outcome outcome
-    bint pausing                # a coroutine was left because the host wants its thread back
-    bint stopping               # ... or an error is raised until one can be left
+    bint pausing                # the coroutine was suspended because the host needs its thread
+    bint stopping               # ... or errors are raised until it can be suspended
     bint killed                 # it was killed while paused
     int64_t began_ns
     int64_t slice_end_ns
-    int64_t held_from_ns        # of the thread's own time: see `is_held`; 0: not yet
+    int64_t held_from_ns        # in the thread's CPU time: see `is_held`; 0: not yet
     uintptr_t stack_at          # of the thread, where Lua was entered; see `descend`
     uint32_t steps              # work done by long-running functions since the last clock check
     # ---- the library that is loaded

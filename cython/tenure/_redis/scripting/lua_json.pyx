@@ -1,7 +1,7 @@
 """Implements the `cjson` library for Lua scripts.
 
-What is written goes through the interpreter's scratch, which has the same limit as the state's memory; nesting is limited
-on both ways. A table is an array when its keys are positive whole numbers that leave not too many holes.
+What is written goes through the interpreter's scratch, which has the same limit as the state's memory; nesting is
+limited in both directions. A table is an array when its keys are positive whole numbers that leave not too many holes.
 """
 
 from libc.math cimport floor, isinf, isnan
@@ -98,7 +98,7 @@ cdef void put_number(State* L, Interpreter* i, int at) noexcept nogil:
             return
         snprintf(text, sizeof(text), b"%s", b"nan" if isnan(value) else b"inf" if value > 0 else b"-inf")
     elif -1e14 < value < 1e14 and <double><int64_t>value == value and i.json_precision == DEFAULT_PRECISION and value != 0:
-        put(L, i, text, spell_integer(<int64_t>value, text))        # the same, sooner
+        put(L, i, text, spell_integer(<int64_t>value, text))        # the same text, but faster
         return
     else:
         snprintf(text, sizeof(text), b"%.*g", i.json_precision, value)
@@ -218,7 +218,7 @@ cdef struct Parse:
     Interpreter* interpreter
     const char* begin
     const char* at
-    const char* end             # a zero byte stands there
+    const char* end             # points at a zero byte
     Token token
     const char* token_at
     const char* wrong           # of TOKEN_ERROR
@@ -238,7 +238,7 @@ cdef void fail(Parse* p, const char* why) noexcept nogil:
 
 
 cdef int hexadecimal(const char* text) noexcept nogil:
-    """Of four digits; -1: they are none."""
+    """Parse four hex digits; -1 if they are invalid."""
     cdef int value = 0, i, digit
     for i in range(4):
         digit = text[i]
@@ -274,7 +274,7 @@ cdef uint32_t put_letter(char* into, uint32_t code) noexcept nogil:
 
 
 cdef bint read_unicode(Parse* p, char* into, uint32_t* size) noexcept nogil:
-    """Behind a backslash and a u; a pair of halves is one letter."""
+    """Parse the digits after a backslash and a u. A surrogate pair is one character."""
     cdef int code = hexadecimal(p.at), other
     if code < 0:
         return False
@@ -364,7 +364,7 @@ cdef void read_number(Parse* p) noexcept nogil:
     while c"0" <= at[0] <= c"9" and at - p.at < 15:
         whole = whole * 10 + (at[0] - c"0")
         at += 1
-    if at != p.at and (at[0] == c"," or at[0] == c"]" or at[0] == c"}"):       # most are no more than that
+    if at != p.at and (at[0] == c"," or at[0] == c"]" or at[0] == c"}"):       # most numbers are plain integers
         p.number = <double>whole
         p.at = at
         return
@@ -478,7 +478,7 @@ cdef void push_array(State* L, Parse* p) noexcept nogil:
 
 
 cdef void push_value(State* L, Parse* p) noexcept nogil:
-    """Of the token that was read."""
+    """Push the value of the token that was read."""
     if p.token == TOKEN_STRING:
         lua.pushlstring(L, p.interpreter.text.data, p.interpreter.text.size)
     elif p.token == TOKEN_NUMBER:
@@ -509,7 +509,7 @@ cdef int decode(State* L) noexcept nogil:
     p.depth = 0
     if size >= 2 and (p.begin[0] == 0 or p.begin[1] == 0):
         return lua.raise_(L, b"JSON parser does not support UTF-16 or UTF-32")
-    if not p.interpreter.text.reserve(size + 8):        # a string is never longer than it is spelled
+    if not p.interpreter.text.reserve(size + 8):        # a decoded string is never longer than its source
         return lua.raise_(L, b"not enough memory")
     read_token(&p)
     push_value(L, &p)

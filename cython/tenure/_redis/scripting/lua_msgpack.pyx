@@ -1,7 +1,7 @@
 """Implements the `cmsgpack` library for Lua scripts.
 
-A number goes as an integer when it is one. A table whose keys are exactly 1 to n is an array, also when it is empty.
-Tables in more than 16 others are written as nil. Bytes and text are the same here: strings.
+A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, also when it is empty.
+Tables nested more than 16 deep are written as nil. Bytes and text are the same here: strings.
 """
 
 from libc.math cimport isinf, isnan
@@ -28,7 +28,7 @@ cdef void put(State* L, Interpreter* i, const void* bytes, size_t size) noexcept
 
 
 cdef void put_head(State* L, Interpreter* i, uint8_t sign, uint64_t number, int bytes) noexcept nogil:
-    """A sign and a number behind it, the highest byte first."""
+    """Write a type byte and a big-endian number."""
     cdef uint8_t head[9]
     cdef int at
     head[0] = sign
@@ -83,7 +83,7 @@ cdef void put_count(State* L, Interpreter* i, uint8_t few, uint64_t fewer_than, 
 
 
 cdef bint is_array(State* L, uint64_t* count) noexcept nogil:
-    """Of the table on top; how many pairs it has."""
+    """Whether the table on top is an array. Also counts its pairs."""
     cdef double key, most = 0
     cdef bint plain = True
     count[0] = 0
@@ -116,7 +116,7 @@ cdef void put_table(State* L, Interpreter* i, int level) noexcept nogil:
 
 
 cdef void put_value(State* L, Interpreter* i, int level) noexcept nogil:
-    """The value on top, which goes."""
+    """Write the value on top, and pop it."""
     cdef int type = lua.type(L, -1)
     cdef const char* text
     cdef size_t size
@@ -214,7 +214,7 @@ cdef void push_float(State* L, Packed* p, int bytes) noexcept nogil:
     else:
         memcpy(&value, &full, 8)
     if isnan(value):
-        value = NAN             # whatever its bits are: LuaJIT keeps other things in them
+        value = NAN             # normalise NaN: LuaJIT stores other values in NaN's bits
     lua.pushnumber(L, value)
 
 
@@ -243,7 +243,8 @@ cdef void push_value(State* L, Packed* p) noexcept nogil:
     elif sign == 0xCA or sign == 0xCB:
         push_float(L, p, 4 if sign == 0xCA else 8)
     elif 0xCC <= sign <= 0xCF:
-        lua.pushnumber(L, <double><int64_t>take_number(L, p, 1 << (sign - 0xCC)))     # 64 bits have a sign in Lua 5.1
+        # 64-bit integers are signed in Lua 5.1.
+        lua.pushnumber(L, <double><int64_t>take_number(L, p, 1 << (sign - 0xCC)))
     elif sign == 0xD0:
         lua.pushnumber(L, <int8_t>take_number(L, p, 1))
     elif sign == 0xD1:

@@ -6,5 +6,5 @@ the clock.
 
 from tenure._redis.scripting.lua cimport State
 
-# Into the table of strings, on top.
+# Adds the functions to the `string` table, which is on top of the stack.
 cdef void put_patterns(State* L) noexcept nogil

@@ -34,7 +34,7 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     MOST_CAPTURES = 32
-    MOST_DEPTH = 200            # of the rest of a pattern within the rest
+    MOST_DEPTH = 200            # of the matcher's recursion
     MOST_BYTES = 64 << 20       # of what gsub makes
     OPEN = -1                   # sizes of captures
     PLACE = -2
@@ -85,7 +85,7 @@ cdef bint is_of_class(int letter, int kind) noexcept nogil:
 
 
 cdef const char* behind_item(Match* m, const char* p) noexcept nogil:
-    """Behind one item, without its repetition."""
+    """The position after one item, without its repetition."""
     cdef char first = p[0]
     p += 1
     if first == c"%":
@@ -96,7 +96,7 @@ cdef const char* behind_item(Match* m, const char* p) noexcept nogil:
         return p
     if p < m.pattern_end and p[0] == c"^":
         p += 1
-    while True:                 # a bracket that comes first is one of the set
+    while True:                 # a leading bracket belongs to the set
         if p == m.pattern_end:
             lua.raise_(m.state, b"malformed pattern (missing ']')")
         first = p[0]
@@ -108,7 +108,7 @@ cdef const char* behind_item(Match* m, const char* p) noexcept nogil:
 
 
 cdef bint is_in_set(int letter, const char* p, const char* last) noexcept nogil:
-    """`p`: at the bracket that opens; `last`: at the one that closes."""
+    """`p` is at the opening bracket, and `last` at the closing one."""
     cdef bint found = True
     p += 1
     if p[0] == c"^":
@@ -234,7 +234,7 @@ cdef bint is_frontier(Match* m, const char* s, const char* p, const char* behind
 
 
 cdef const char* match_rest(Match* m, const char* s, const char* p) noexcept nogil:
-    """Where a match of the pattern from `p` on ends that begins at `s`; null: there is none."""
+    """Match the pattern from `p` against the text from `s`. Returns the end of the match, or null."""
     cdef const char* found
     if m.depth == MOST_DEPTH:
         lua.raise_(m.state, b"pattern too complex")
@@ -412,7 +412,7 @@ cdef int match(State* L) noexcept nogil:
 
 
 cdef int next_match(State* L) noexcept nogil:
-    """Upvalues: text, pattern, where to go on."""
+    """Upvalues: text, pattern, next position."""
     cdef size_t size, pattern_size
     cdef const char* text = lua.tolstring(L, LUA_UPVALUES - 1, &size)
     cdef const char* p = lua.tolstring(L, LUA_UPVALUES - 2, &pattern_size)
@@ -424,7 +424,7 @@ cdef int next_match(State* L) noexcept nogil:
         m.count = 0
         e = match_rest(&m, s, p)
         if e != NULL:
-            lua.pushnumber(L, <double>(e - text + (e == s)))     # behind an empty match, a byte later
+            lua.pushnumber(L, <double>(e - text + (e == s)))     # after an empty match, continue one byte later
             lua.replace(L, LUA_UPVALUES - 3)
             return push_captures(&m, s, e, True)
         s += 1
@@ -443,7 +443,7 @@ cdef int gmatch(State* L) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------------- gsub
 
 cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
-    """Behind what gsub has made so far, which is a string on the stack in pieces: see `flush`."""
+    """Append to gsub's result, which is kept in pieces: see `keep_piece`."""
     if m.interpreter.text.size + size > MOST_BYTES or not m.interpreter.text.reserve(m.interpreter.text.size + size):
         lua.raise_(m.state, b"not enough memory")
     memcpy(m.interpreter.text.data + m.interpreter.text.size, bytes, size)
@@ -451,7 +451,7 @@ cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
 
 
 cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
-    """A string as it is told by the third argument: `%1` is what was captured, `%0` the match."""
+    """Expand the replacement string: `%1` is a capture, and `%0` the whole match."""
     cdef size_t size, i = 0, piece
     cdef const char* text = lua.tolstring(m.state, 3, &size)
     cdef const char* bytes
@@ -461,7 +461,7 @@ cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
         else:
             i += 1
             if i == size or not c"0" <= text[i] <= c"9":
-                put(m, text + i, 1)     # at the end the zero byte that is there
+                put(m, text + i, 1)     # a trailing `%` copies the terminating zero
             elif text[i] == c"0":
                 put(m, s, e - s)
             else:
@@ -473,7 +473,7 @@ cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
 
 
 cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept nogil:
-    """What a function or a table says instead of the match. False: nothing, it stays."""
+    """Push the replacement from a function or a table. False: there is none, and the match is kept."""
     cdef State* L = m.state
     if type == LUA_FUNCTION:
         lua.pushvalue(L, 3)
@@ -505,7 +505,7 @@ cdef int substitute(State* L) noexcept nogil:
         lua.type_error(L, 3, b"string/function/table")
     descend(L, interpreter_of(L))
     lua.settop(L, 3)
-    lua.createtable(L, 0, 0)    # what is made, in pieces, while functions are called that use the scratch as well
+    lua.createtable(L, 0, 0)    # holds the result in pieces, because the replacement function may use the scratch too
     begin_match(L, &m, text, size, p, pattern_size)
     m.interpreter.text.clear()
     anchored = pattern_size != 0 and p[0] == c"^"

@@ -1,4 +1,4 @@
-"""Values of Lua from replies, and replies from values, as Redis converts them. Inside of a protected call."""
+"""Converts replies to Lua values and back, as Redis does. Call inside a protected call."""
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
@@ -7,10 +7,10 @@ from tenure._redis.scripting.lua cimport State
 cdef enum:
     REPLY_NAMES = 8             # upvalues of the function that calls say_value: see `push_reply_names`
 
-# One value, of a whole reply in RESP2 or RESP3.
+# Pushes the value of one complete RESP2 or RESP3 reply.
 cdef void push_reply(State* L, const char* reply, size_t size) noexcept nogil
 # {err = text}
 cdef void push_error(State* L, const char* text, size_t size) noexcept nogil
 cdef void push_reply_names(State* L) noexcept nogil
-# The value on top, which goes. `protocol`: what the script chose by setresp.
+# Replies with the value on top, and pops it. `protocol`: what the script chose with setresp.
 cdef void say_value(State* L, Call* c, int protocol, int depth) noexcept nogil

@@ -13,7 +13,7 @@ from tenure._redis.call cimport (
 from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, lua, pop
 
 cdef enum:
-    MOST_DEPTH = 1000           # of arrays in arrays; Redis goes on to some 8000, and few clients read so many
+    MOST_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
     NAME_ERR = 1                # upvalues
     NAME_OK = 2
     NAME_DOUBLE = 3
@@ -32,7 +32,7 @@ cdef struct Reply:
 
 
 cdef int64_t take_line_number(Reply* r) noexcept nogil:
-    """The number behind a type's sign; our own replies are well formed."""
+    """Parse the number after a type byte. Our own replies are well formed."""
     cdef int64_t value = 0
     cdef bint below = r.at[0] == c"-"
     r.at += below
@@ -168,7 +168,7 @@ cdef inline int field(State* L, int name) noexcept nogil:
 
 
 cdef int64_t whole(double value) noexcept nogil:
-    """As the processors that Redis runs on cut a number."""
+    """Truncate a number as the processors that Redis runs on do."""
     if isnan(value) or value >= 9223372036854775808.0 or value < -9223372036854775808.0:
         return INT64_MIN
     return <int64_t>value
@@ -247,7 +247,7 @@ cdef void say_pairs(State* L, Call* c, int protocol, int depth, bint values) noe
 
 
 cdef bint say_special(State* L, Call* c, int protocol, int depth) noexcept nogil:
-    """The table on top says by a field's name what it is. False: it is an array."""
+    """Reply according to the field that marks the type of the table on top. False: it is a plain array."""
     if field(L, NAME_ERR) == LUA_STRING:
         say_error_of(L, c)
         pop(L, 1)
@@ -301,7 +301,7 @@ cdef void say_big_as_bulk(State* L, Call* c) noexcept nogil:
 
 
 cdef void say_elements(State* L, Call* c, int protocol, int depth) noexcept nogil:
-    """Of the table on top, up to the first nil: mostly as many as its length says."""
+    """Reply with the elements of the table on top, up to the first nil."""
     cdef size_t expected = lua.objlen(L, -1), begin = c.reply.size, body
     cdef size_t count = 0
     say_array(c, expected)

@@ -1,8 +1,9 @@
-"""Errors of scripts name the line that asked for what failed. LuaJIT has forgotten it where a function's last act was the
-call (`return redis.call(...)`), and Lua 5.1 has not: so such calls are put in parentheses, which makes them ordinary ones."""
+"""A script's errors name the line of the failed call. Unlike Lua 5.1, LuaJIT forgets that line for a tail call (`return
+redis.call(...)`). So such calls are put in parentheses, which makes them ordinary calls.
+"""
 
 from tenure._core.vec cimport Vec
 from tenure._store.node cimport Key
 
-# False: there is nothing to put in parentheses (or no memory), and `out` says nothing. Lines stay where they are.
+# False: nothing needs parentheses (or no memory), and `out` is undefined. Line numbers do not change.
 cdef bint keep_returns(Key text, Vec[char]* out) noexcept nogil

@@ -16,14 +16,14 @@ cdef enum:
     MOST_LEVELS = 200           # of blocks and brackets, as with Lua itself
 
 cdef struct Token:
-    # Empty at the end of the text. A string is one, and is not looked into.
+    # A token; empty at the end of the text. A string literal is one token.
     const char* at
     size_t size
 
 cdef struct Return:
     const char* at              # what it returns
     uint32_t level
-    bint several                # values: a comma was there
+    bint several                # it returns several values
 
 
 cdef inline bint is_letter(char c_) noexcept nogil:
@@ -31,7 +31,7 @@ cdef inline bint is_letter(char c_) noexcept nogil:
 
 
 cdef const char* behind_long(const char* at, const char* end) noexcept nogil:
-    """Behind what begins with `[[` or `[==[`; null: nothing does."""
+    """The position after a long bracket such as `[[` or `[==[`; null if none begins here."""
     cdef size_t level = 0, closing
     cdef const char* begin = at
     at += 1
@@ -55,7 +55,7 @@ cdef const char* behind_long(const char* at, const char* end) noexcept nogil:
 
 
 cdef const char* behind_space(const char* at, const char* end) noexcept nogil:
-    """And behind comments."""
+    """The position after white space and comments."""
     cdef const char* behind
     while at < end:
         if at[0] <= c" " and at[0] >= 0:
@@ -160,12 +160,12 @@ cdef int step_of(Token t, bint* is_function) noexcept nogil:
 
 
 cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nogil:
-    """Where parentheses go: in front of the bytes that are marked with one. How many pairs."""
+    """Mark the bytes before which a parenthesis goes. Returns the number of pairs."""
     cdef Token names[MOST_NAMES]
-    cdef Return returns[MOST_LEVELS]            # those that are not over
+    cdef Return returns[MOST_LEVELS]            # the return statements that are still open
     cdef bint functions[MOST_LEVELS]            # which levels are functions
     cdef uint32_t count = find_names(begin, end, names), open_ = 0, pairs = 0, level = 0, inside = 0
-    cdef const char* behind = begin             # the last token
+    cdef const char* behind = begin             # the end of the last token
     cdef bint is_function
     cdef int step
     cdef Token t = token_at(begin, end), next_

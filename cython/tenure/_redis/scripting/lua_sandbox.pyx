@@ -53,7 +53,7 @@ cdef extern from *:
 
 cdef enum:
     MOST_BYTES = 256 << 20      # of a state
-    KEPT_BYTES = 16 << 20       # ... that is used again
+    KEPT_BYTES = 16 << 20       # a larger state is not reused
     KEPT_SPARE = 4
     HOOK_INSTRUCTIONS = 10000   # between two clock checks: about 50 us
 
@@ -206,7 +206,7 @@ cdef int no_yield(State* L) noexcept nogil:
 
 
 cdef int left(State* L) noexcept nogil:
-    """Whether the coroutine that stopped just now was left. Once."""
+    """Whether the coroutine that just stopped was suspended by the host. Resets the flag."""
     cdef Interpreter* i = interpreter_of(L)
     lua.pushboolean(L, i.pausing)
     i.pausing = False
@@ -331,7 +331,7 @@ cdef void close_interpreter(Interpreter* i) noexcept nogil:
     cdef size_t at
     if i.main != NULL:
         lua.sethook(i.main, NULL, 0, 0)
-        lua.setallocf(i.main, i.allocate, i.allocate_data)     # the state knows its own allocator by it
+        lua.setallocf(i.main, i.allocate, i.allocate_data)     # the state recognises its own allocator by its address
         lua.close(i.main)
     for at in range(i.scripts.size):
         free(i.scripts.data[at].text)
@@ -456,7 +456,7 @@ cdef int compile_script(State* L) noexcept nogil:
         if lua.loadbuffer(L, i.text.data, i.text.size, b"@user_function" if c.is_library else b"@user_script", b"t") == 0:
             lua.replace(L, -2)
         else:
-            pop(L, 1)           # a text that is not what it seemed to be: as it was
+            pop(L, 1)           # the rewritten text does not compile: use the original
     if not c.is_library:
         c.reference = lua.ref(L, LUA_REGISTRY)
         return 0
@@ -482,7 +482,7 @@ cdef int end_loading(State* L) noexcept nogil:
 
 
 cdef void say_wrong(Interpreter* i, const Compile* c, bint ran) noexcept nogil:
-    """The error on the stack, into `i.text`."""
+    """Copy the error on the stack into `i.text`."""
     cdef const char* text = b""
     cdef size_t size = 0
     cdef const char* front = b"Error registering functions: " if ran else b"Error compiling function: " if c.is_library else (

@@ -81,7 +81,7 @@ cdef size_t size_of(State* L, Format* f) noexcept nogil:
 
 
 cdef bint take_kind(State* L, Format* f, size_t total) noexcept nogil:
-    """The next part of the format, which is to stand behind `total` bytes. False: there is none."""
+    """Parse the next part of the format, for the offset `total`. False at the end."""
     cdef size_t size
     while f.at[0] != 0:
         f.kind = f.at[0]
@@ -96,7 +96,8 @@ cdef bint take_kind(State* L, Format* f, size_t total) noexcept nogil:
                 lua.raise_(L, b"alignment %d is not a power of 2", <int>f.align)
         elif f.kind != c" ":
             if f.size and f.kind != c"c" and f.align > 1:
-                size = min(f.size, f.align)     # what is no power of 2 leaves odd gaps, there as here
+                # A size that is not a power of 2 gives odd padding, as in the original library.
+                size = min(f.size, f.align)
                 f.gap = (size - (total & (size - 1))) & (size - 1)
             return True
     return False
@@ -122,7 +123,7 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ packing
 
 cdef char* room(State* L, Interpreter* i, size_t size) noexcept nogil:
-    """At the end of what is packed; the caller fills it."""
+    """Append room to the packed bytes, for the caller to fill."""
     if i.text.size + size > MOST_BYTES or not i.text.reserve(i.text.size + size + 1):
         lua.raise_(L, b"not enough memory")
     i.text.size += size
@@ -221,7 +222,7 @@ cdef double unpack_float(const char* bytes, Format* f) noexcept nogil:
         value = short_
     else:
         memcpy(&value, copy, 8)
-    return NAN if isnan(value) else value       # whatever its bits are: LuaJIT keeps other things in them
+    return NAN if isnan(value) else value       # normalise NaN: LuaJIT stores other values in NaN's bits
 
 
 cdef extern from "<cmath>" nogil:

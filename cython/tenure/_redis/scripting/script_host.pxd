@@ -4,7 +4,7 @@ from tenure._redis.scripting.lua cimport State
 
 # The script's function, `keep_error`, and what the function is called with. Upvalues: `keep_error`, "KEYS", "ARGV".
 cdef int begin_script(State* L) noexcept nogil
-# Of whether it succeeded, and what it returned. Upvalues: as `push_reply_names` has them.
+# Takes the script's success flag and result, and replies. Upvalues: those of `push_reply_names`.
 cdef int end_script(State* L) noexcept nogil
-# Where an error is raised: its text and its place, for the reply.
+# The error handler: records an error's text and location for the reply.
 cdef int keep_error(State* L) noexcept nogil

@@ -57,7 +57,7 @@ cdef int begin_script(State* L) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- errors
 
 cdef void put(Vec[char]* into, const char* bytes, size_t size) noexcept nogil:
-    """An error that finds no memory is cut."""
+    """Without memory, the error text is truncated."""
     if into.reserve(into.size + size):
         memcpy(into.data + into.size, bytes, size)
         into.size += size
@@ -91,7 +91,7 @@ cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef void put_place(State* L, Interpreter* i) noexcept nogil:
-    """Of the function that raised it, or of the one that called that when it is not written in Lua."""
+    """Record the location of the function that raised the error, or of its caller if that is not written in Lua."""
     cdef Place place
     cdef int level = 1
     cdef char line[32]

@@ -8,18 +8,18 @@ from tenure._store.node cimport Key
 
 # An interpreter for a call; null: the reply says why there is none. `give_interpreter` gives it back, or `run_script` does.
 cdef Interpreter* interpreter_for(Call* c) noexcept nogil
-# Runs `i.scripts[script]`, whose first key is the argument `keys_at`, and replies; what it is called with, flags and name are
-# the caller's to say. `function`: in lower case; none for EVAL.
+# Runs `i.scripts[script]`, whose first key is the argument `keys_at`, and replies; the caller sets its arguments, flags
+# and name. `function`: in lower case; none for EVAL.
 cdef void run_script(
     Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
     bint read_only) noexcept nogil
 # The BUSY error that other clients get once the paused script has run for too long; null before that.
 cdef const char* busy_with(const Call* paused) noexcept nogil
-# SCRIPT KILL, FUNCTION KILL: the script that is paused ends instead of going on.
+# SCRIPT KILL, FUNCTION KILL: aborts the paused script.
 cdef void kill_script(Call* c, bint of_library) noexcept nogil
 # How long a script may run before other clients get BUSY.
 cdef int64_t busy_after_ms() noexcept nogil
-# How many of the arguments behind the third are keys. False: the reply says what is wrong with that.
+# Parses the number of keys. False: it is invalid, and the reply says so.
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil
 # Takes the next word of a shebang line, and moves `at` past the white space behind it.
 cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil

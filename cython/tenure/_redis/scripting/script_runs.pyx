@@ -23,7 +23,7 @@ from tenure._redis.users.users cimport line_of, user_read, users_in
 cdef enum:
     SLICE_NS = 1000000
 
-cdef int64_t limit_ns = 4000000000      # clients wait for 5 s: so they hear how it ended
+cdef int64_t limit_ns = 4000000000      # clients wait for 5 s, so they still get the error
 cdef int64_t busy_ns = 1000000000
 cdef const char* BUSY_SCRIPT
 BUSY_SCRIPT = b"BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
@@ -32,7 +32,7 @@ BUSY_FUNCTION = b"BUSY Redis is busy running a script. You can only call FUNCTIO
 
 
 def limit_scripts(int64_t milliseconds, int64_t busy_milliseconds) -> None:
-    """How long a script may run, those that run now included, and after how long others are told that it does."""
+    """Set how long scripts may run, including running ones, and when other clients start to get BUSY."""
     global limit_ns, busy_ns
     limit_ns = milliseconds * 1000000
     busy_ns = busy_milliseconds * 1000000
@@ -83,7 +83,7 @@ cdef void say_ended(Call* c, Interpreter* i, Outcome outcome) noexcept nogil:
 
 
 cdef void go_on(Call* c, Interpreter* i) noexcept nogil:
-    """Until the script is over, or pauses."""
+    """Run until the script ends or pauses."""
     cdef size_t before = c.reply.size
     cdef int status
     i.pausing = False
@@ -97,7 +97,7 @@ cdef void go_on(Call* c, Interpreter* i) noexcept nogil:
         c.reply.size = before
         if i.outcome != OUTCOME_OPEN:
             say_ended(c, i, i.outcome)
-        else:                   # outside of what catches a script's own errors
+        else:                   # outside the handler for a script's own errors
             say_error(c, b"ERR Error running script: not enough memory")
     if status == LUA_DONE:
         lua.settop(i.thread, 0)
@@ -116,7 +116,7 @@ cdef const char* busy_with(const Call* paused) noexcept nogil:
 
 
 cdef void kill_script(Call* c, bint of_library) noexcept nogil:
-    cdef Interpreter* i = <Interpreter*>c.beside.paused if c.beside != NULL else NULL
+    cdef Interpreter* i = <Interpreter*>c.paused_call.paused if c.paused_call != NULL else NULL
     if i == NULL:
         say_error(c, b"NOTBUSY No scripts in execution right now.")
     elif i.scripts.data[i.script].is_library != of_library:
@@ -170,7 +170,7 @@ cdef bint is_full(const Call* c) noexcept nogil:
 
 
 cdef const char* refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
-    """What a script that told its flags is refused for before it runs; null: nothing."""
+    """The error for a script whose declared flags forbid running it now, or null."""
     if not flags & SCRIPT_DECLARED or flags & SCRIPT_NO_WRITES:
         return NULL
     if read_only:

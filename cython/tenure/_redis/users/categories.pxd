@@ -10,4 +10,4 @@ cdef enum:
 
 cdef const char* category_name(int32_t category) noexcept nogil         # with its "@"
 cdef bint category_has(int32_t category, const Command* command) noexcept nogil
-cdef int32_t category_of(Key name) noexcept nogil       # with or without "@", in any case of letters; -1: there is none
+cdef int32_t category_of(Key name) noexcept nogil       # with or without "@", ignoring case; -1: unknown

@@ -11,7 +11,7 @@ from tenure._redis.call cimport (
 
 cdef struct Category:
     const char* name
-    int32_t group               # -1: `flags` decide, of which one is enough; both 0: whatever is not fast
+    int32_t group               # -1: any one of `flags` decides; both 0: every command that is not fast
     uint32_t flags
 
 cdef Category categories[CATEGORIES]
@@ -43,7 +43,7 @@ cdef const char* category_name(int32_t category) noexcept nogil:
 
 
 cdef inline bint is_one_of(const Command* command, const char* names) noexcept nogil:
-    """Names with a space before and behind each."""
+    """`names` has a space before and after each name."""
     cdef size_t length = strlen(command.name)
     cdef const char* found = strstr(names, command.name)
     while found != NULL and ((found - 1)[0] != c" " or found[length] != c" "):
@@ -67,7 +67,7 @@ cdef bint category_has(int32_t category, const Command* command) noexcept nogil:
         return not command.flags & FLAG_FAST
     if (row.flags == FLAG_READ and (command.group == GROUP_SCRIPTING or is_one_of(command, b" time "))) or (
             row.flags == FLAG_WRITE and command.group == GROUP_PUBSUB):
-        return False            # what a script does is its own affair; the others read or write no key
+        return False            # a script's commands are checked separately; the others access no key
     return (command.flags & row.flags) != 0
 
 

@@ -22,7 +22,8 @@ from tenure._store.node cimport OWN_DATABASE, Key
 cdef enum:
     MOST_TEXT = 1 << 20         # bytes of all users together
     MOST_RULE = 1 << 12
-    MOST_PATTERNS = 1 << 14     # bytes of one user's, and of its rules: each is compared with all
+    # The limit for one user's patterns, and for its rules, because each is compared with all others.
+    MOST_PATTERNS = 1 << 14
 
 cdef struct Draft:
     # A user's line in parts; words with a space before each.
@@ -99,7 +100,7 @@ cdef void put_deduplicated(Draft* d, Vec[char]* words, Key word) noexcept nogil:
 
 
 cdef void drop_rules(Vec[char]* rules, Key name) noexcept nogil:
-    """All that are about this, or about a part of it."""
+    """Drop all rules about this command or its subcommands."""
     cdef Key text, found
     cdef bint again = True
     while again:
@@ -276,7 +277,7 @@ cdef const char* change(Draft* d, Key rule) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- the text
 
 cdef void open_draft(Draft* d, Key text, Key name) noexcept nogil:
-    """Of a user that there is, or of a new one."""
+    """Start editing an existing or new user."""
     cdef Key line = line_of(text, name), word
     memset(d, 0, sizeof(Draft))
     d.name = name
@@ -333,7 +334,7 @@ cdef bint is_below(Key name, Key other) noexcept nogil:
 
 
 cdef void rewrite(Draft* d, Key text, bint is_there, Vec[char]* into) noexcept nogil:
-    """All lines, in the order of their names, with this one's user changed, or gone."""
+    """Rewrite all lines in name order, with this user changed or removed."""
     cdef Key line, name
     cdef bint written = not is_there
     while next_line(&text, &line):

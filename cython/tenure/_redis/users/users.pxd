@@ -1,6 +1,6 @@
 """ACL users and their permissions.
 
-All users of a group are one text in the group's own database. Each has a line, in the form in which ACL LIST tells it:
+All users of a group are one text in the group's own database. Each has a line, in the form that ACL LIST shows:
 
     user NAME on|off [nopass|setting] [#PASSWORD ...] [~KEYS ...] [&CHANNELS ...] RULE ...
     RULE    +@all, -@all, and then + or - before a command, command|first argument, or @category
@@ -24,14 +24,14 @@ cdef struct UserRule:
     int32_t category            # -1: `command` says which
     const Command* command      # null: all
     Key word                    # its first argument; none: whatever that is
-    bint is_unknown             # to this build: it is about nothing here
+    bint is_unknown             # unknown to this build, so it matches nothing
 
 cdef struct User:
-    Vec[char] line              # what follows lies in it
+    Vec[char] line              # the fields below point into it
     Key name
     bint on
     bint without_password
-    bint by_setting             # of `default`: the members' own setting says what it has to show
+    bint by_setting             # for `default`: the password comes from the member's setting
     bint free                   # it may do everything
     bint all_keys
     bint all_channels
@@ -56,15 +56,15 @@ cdef Key name_in(Key line) noexcept nogil
 # The line of a user; none: there is no such user.
 cdef Key line_of(Key text, Key name) noexcept nogil
 
-# `user` is zeroed, or read again. False without memory; it is to be released all the same.
+# `user` must be zeroed or previously read. False without memory; it must still be released.
 cdef bint user_read(User* user, Key line) noexcept nogil
 cdef void user_release(User* user) noexcept nogil
-# In a time that does not depend on where passwords differ.
+# Compares passwords in constant time.
 cdef bint user_has_password(const User* user, Key password) noexcept nogil
-# Whether it may hear a channel, or all that fit a pattern.
+# Whether the user may subscribe to a channel, or to a pattern.
 cdef bint user_may_hear(const User* user, Key name, bint is_pattern) noexcept nogil
 # Writes the zero-terminated error for a refused client. `into` has REFUSAL_BYTES.
 cdef void tell_refusal(Refusal why, const Command* command, char* into) noexcept nogil
-# Whether it may do this, whose arguments are as many as the command needs. `at`: which argument was refused.
+# Whether the user may run this command, whose argument count is valid. `at`: the refused argument.
 cdef Refusal user_may(
     const User* user, const Command* command, const Key* arguments, uint32_t count, uint32_t* at) noexcept nogil

@@ -70,7 +70,7 @@ cdef Key line_of(Key text, Key name) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef UserRule rule_of(Key word) noexcept nogil:
-    """Of a word that begins with + or -, and was understood when it was written."""
+    """Parse a rule that begins with + or -. It was validated when it was stored."""
     cdef UserRule rule
     cdef Key name
     memset(&rule, 0, sizeof(rule))
@@ -166,7 +166,7 @@ cdef bint user_has_password(const User* u, Key password) noexcept nogil:
 
 
 cdef bint is_for_operators(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Of CLIENT's family, which is one row of the table."""
+    """Whether a CLIENT subcommand is restricted to operators. All of them share one row of the table."""
     return strcmp(command.name, b"client") == 0 and count > 1 and (
         is_word(arguments[1], b"kill") or is_word(arguments[1], b"list") or is_word(arguments[1], b"pause")
         or is_word(arguments[1], b"unpause") or is_word(arguments[1], b"unblock") or is_word(arguments[1], b"no-evict"))
@@ -254,7 +254,7 @@ cdef Refusal user_may(
     at[0] = 0
     if u.free:
         return ALLOWED
-    # what tenure's own clients ask for is not looked into
+    # the nested requests of tenure's own clients are not inspected
     if strncmp(command.name, b"tenure.", 7) == 0 or not may_run(u, command, arguments, count):
         return REFUSED_COMMAND
     if is_heard or is_told:

@@ -1,1 +1,1 @@
-"""Connected clients: sockets, sessions, and what a member answers by itself."""
+"""Connected clients: sockets, sessions, and the commands that a member answers without the store."""

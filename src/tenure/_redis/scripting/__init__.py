@@ -1,1 +1,1 @@
-"""Lua: the interpreter, and what scripts see."""
+"""Lua: the interpreter, and the API that scripts see."""

@@ -1,1 +1,1 @@
-"""Users, what they may do, and the categories of commands."""
+"""Users, their permissions, and the categories of commands."""

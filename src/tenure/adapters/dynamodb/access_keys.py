@@ -58,12 +58,12 @@ class KeyFile:
         """
         self._path = path
         self._field = field
-        self._stamp = self._look()
+        self._stamp = self._file_stamp()
         self._trouble = ""
         self._told = False
         self.secrets: Mapping[str, str] = read_access_keys(path, field)
 
-    def _look(self) -> tuple[int, int, int] | None:
+    def _file_stamp(self) -> tuple[int, int, int] | None:
         try:
             status = os.stat(self._path)  # noqa: PTH116 - follows the links by which containers exchange files
         except OSError:
@@ -72,7 +72,7 @@ class KeyFile:
 
     def renewed(self) -> bool:
         """Reload the file if it changed. Returns whether there are new keys; bad contents are logged, not raised."""
-        stamp = self._look()
+        stamp = self._file_stamp()
         if stamp == self._stamp:
             return False
         try:

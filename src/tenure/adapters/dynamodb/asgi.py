@@ -49,7 +49,7 @@ class Application:
         self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
 
     async def upkeep(self) -> None:
-        """Remove what has expired, until cancelled."""
+        """Remove expired items and records, until cancelled."""
         await Upkeep(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
@@ -67,7 +67,7 @@ class Application:
             await write(response, send)
 
     async def _live(self, receive: Receive, send: Send) -> None:
-        """Do the upkeep while the server runs."""
+        """Run the upkeep for the server's lifespan."""
         await receive()
         chores = asyncio.create_task(self.upkeep())
         await send({"type": "lifespan.startup.complete"})

@@ -25,7 +25,7 @@ MOST_DAYS = 35
 
 
 def known(reader: Reader, name: str) -> Table:
-    """The table of this name; these operations have an error of their own where there is none."""
+    """Return the named table. These operations have their own error for a missing table."""
     record = reader.get(TABLES + name.encode())
     if record is None:
         raise ApiError("TableNotFoundException", f"Table not found: {name}")

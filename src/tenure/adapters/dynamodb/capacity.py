@@ -29,7 +29,7 @@ def write_units(size: int) -> int:
 
 
 class Bill:
-    """What one request used of each table and index."""
+    """The capacity that one request used in each table and index."""
 
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
         """`wanted` is ReturnConsumedCapacity. A transaction costs double, and lists reads and writes separately."""
@@ -44,7 +44,7 @@ class Bill:
         self.add_units(table.name, units, index, write=write)
 
     def add_units(self, table: str, units: float, index: Index | None = None, *, write: bool = False) -> None:
-        """The same by the table's name."""
+        """Like `add`, but takes the table's name."""
         if not self.wanted:
             return
         used = self.tables.setdefault(table, {})
@@ -52,7 +52,7 @@ class Bill:
         self.kinds[table] = "WriteCapacityUnits" if write else "ReadCapacityUnits"
 
     def add_write(self, table: Table, changed: Changed) -> None:
-        """Count what a change of an item costs the table, and each index that shows something of it."""
+        """Count the cost of an item's change for the table, and for each index that contains the item."""
         if not self.wanted:
             return
         self.add(table, write_units(max(changed.old_size, changed.new_size)), write=True)
@@ -60,7 +60,7 @@ class Bill:
             old, new = shown(table, index, changed.old), shown(table, index, changed.new)
             if old != new:
                 sizes = [item_size(one) for one in (old, new) if one is not None]
-                # An entry that gets another key is deleted in one place and made in another.
+                # An entry whose key changes counts as one deletion and one insertion.
                 moved = (
                     old is not None and new is not None and any(old[name] != new[name] for name in index.key.names())
                 )
@@ -68,7 +68,7 @@ class Bill:
                 self.add(table, units, index, write=True)
 
     def told(self) -> list[dict[str, Any]]:
-        """One entry for each table."""
+        """Return one ConsumedCapacity entry for each table."""
         return [self.of_table(name, used) for name, used in self.tables.items()]
 
     def of_table(self, name: str, used: dict[Index | None, float]) -> dict[str, Any]:
@@ -87,20 +87,20 @@ class Bill:
         return {"CapacityUnits": units, **({self.kinds[name]: units} if self.transaction else {})}
 
     def on(self, answer: dict[str, Any]) -> dict[str, Any]:
-        """The answer of an operation on one table, with its entry if that is wanted."""
+        """Add the consumed capacity to the response of a single-table operation, if the client asked for it."""
         if self.wanted and self.tables:
             (answer["ConsumedCapacity"],) = self.told()
         return answer
 
     def on_many(self, answer: dict[str, Any]) -> dict[str, Any]:
-        """The answer of an operation on several tables, with their entries if that is wanted."""
+        """Add the consumed capacity to the response of a multi-table operation, if the client asked for it."""
         if self.wanted:
             answer["ConsumedCapacity"] = self.told()
         return answer
 
 
 def shown(table: Table, index: Index, item: Item | None) -> Item | None:
-    """What an index has of an item."""
+    """Return the part of an item that an index contains."""
     if item is None or any(name not in item for name in index.key.names()):
         return None
     return projected(table, index, item)

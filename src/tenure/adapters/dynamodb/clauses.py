@@ -99,13 +99,13 @@ def single_condition(request: SingleWrite) -> Judge | None:
 
 
 def update(text: str, given: Substitutions) -> Update:
-    """The changes of an expression."""
+    """Bind an update expression."""
     which = "UpdateExpression"
     return updates.bind(which, parser.update(which, text), given)
 
 
 def update_and_condition(request: UpdateItem) -> tuple[Update, Judge | None]:
-    """What UpdateItem changes, and on what condition."""
+    """Return the update and the condition of an UpdateItem request."""
     only_one_kind(
         {
             "AttributeUpdates": request.attribute_updates,

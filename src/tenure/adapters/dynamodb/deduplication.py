@@ -35,10 +35,10 @@ __all__ = ["INVOCATIONS", "TOKENS", "Parts", "answered_once", "old_answers", "to
 
 PERIOD_BYTES = 5
 ID_BYTES = 16
-SMALL_BYTES = 512  # answers up to here are kept as they are
-PART_BYTES = 128  # attributes up to here are not worth a key
+SMALL_BYTES = 512  # responses up to this size are stored whole
+PART_BYTES = 128  # attributes up to this size are not stored separately
 MAX_PARTS_BYTES = 64 << 20  # for each member
-MAX_WHOLE_BYTES = 4 << 20  # of a period, for each member
+MAX_WHOLE_BYTES = 4 << 20  # per period and member
 PART = b"\xff" * 4  # key prefix of parts within a period; sorts after the responses
 PARTED = b"\x00"  # first byte of a split response; JSON never starts with it
 ENCODER = msgspec.json.Encoder()
@@ -68,12 +68,12 @@ class Memory(NamedTuple):
         return None
 
 
-INVOCATIONS = Memory(b"A", 120)  # SDKs give up a request after a minute, and repeat it within a second
-TOKENS = Memory(b"K", 600)  # a token counts for as long as a period, and no longer: see `tokened_once`
+INVOCATIONS = Memory(b"A", 120)  # SDKs give up on a request after a minute, and retry it within a second
+TOKENS = Memory(b"K", 600)  # a token is valid for exactly one period: see `tokened_once`
 
 
 class InParts(Struct, array_like=True):
-    """A large answer as it is kept.
+    """The stored form of a large response.
 
     Attributes:
         rest: the answer without its large attributes.
@@ -91,7 +91,7 @@ class Parts:
     """
 
     def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
-        """`limit`: bytes that all of them may take; `whole`: what answers of a period take before there are parts."""
+        """`limit`: the bytes that all parts may take. `whole`: the bytes of a period's responses that are not split."""
         self.limit = limit
         self.size = 0
         self.sizes: OrderedDict[bytes, int] = OrderedDict()
@@ -99,7 +99,7 @@ class Parts:
         self.whole_left = (0, whole)
 
     def needed(self, period: int, size: int) -> bool:
-        """Whether an answer of so many bytes is to be taken apart."""
+        """Whether a response of this size must be split."""
         if size <= SMALL_BYTES:
             return False
         of, left = self.whole_left
@@ -123,7 +123,7 @@ class Parts:
         return digest
 
     def surplus(self) -> list[bytes]:
-        """The parts to be dropped from the store; they are forgotten here."""
+        """Return the parts to delete from the store, and remove them from this list."""
         found = []
         while self.size > self.limit:
             key, size = self.sizes.popitem(last=False)
@@ -201,13 +201,13 @@ def tokened_once(
     """
     digest = digest_of(token.encode())
     meant = digest_of(content)
-    life = {"ttl_ms": TOKENS.period_s * 1000} if expires else {}
+    ttl = {"ttl_ms": TOKENS.period_s * 1000} if expires else {}
 
     def once(writer: Writer) -> bytes:
         before = TOKENS.find(writer, now, digest)
         if before is None:
             answer = ENCODER.encode(work(writer))
-            writer.put(TOKENS.key(TOKENS.period(now), digest), meant, **life)
+            writer.put(TOKENS.key(TOKENS.period(now), digest), meant, **ttl)
             return answer
         if before != meant:
             raise ApiError(

@@ -67,7 +67,7 @@ def key_names(elements: list[KeyElement]) -> KeyNames:
 
 
 def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> dict[str, Kind]:
-    """The types of those attributes that are keys, all of which must be defined."""
+    """Return the types of the key attributes, which must all be defined."""
     used = dict.fromkeys([*table.names(), *(name for index in indexes for name in index.key.names())])
     missing = [name for name in used if name not in kinds]
     if missing:
@@ -79,7 +79,7 @@ def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]
 
 
 def check_definitions(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> None:
-    """Key attributes must be defined, and nothing else."""
+    """Check that exactly the key attributes are defined."""
     used = used_kinds(kinds, table, indexes)
     defined = f"AttributeDefinitions: [{', '.join(kinds)}]"
     if len(kinds) != len(used):
@@ -170,7 +170,7 @@ def check_projection(projection: Projection) -> None:
 
 
 def units_of(throughput: Throughput | None) -> tuple[int, int]:
-    """Units of reading and writing; zeros where none are provisioned."""
+    """The provisioned read and write units, or zeros."""
     return (0, 0) if throughput is None else (throughput.read_capacity_units, throughput.write_capacity_units)
 
 

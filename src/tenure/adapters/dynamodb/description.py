@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 __all__ = ["arn", "described", "described_as_deleted", "stream_arn"]
 
-COUNTED = 1000  # items that are counted while a client waits
+COUNTED = 1000  # the most items that are counted while a client waits
 COUNTS = b"N"
 
 
@@ -31,7 +31,7 @@ def stream_arn(table: Table, circumstances: Circumstances) -> str:
 
 
 def counted(reader: Reader, number: int) -> tuple[int, int]:
-    """Items and bytes of a table: exactly for a small one, else as they were counted last."""
+    """Return a table's item count and size: exact for a small table, otherwise from the last background count."""
     start = prefix(number)
     sizes = [
         values.recorded_size(record)
@@ -83,7 +83,7 @@ def described(reader: Reader, table: Table, circumstances: Circumstances) -> dic
 
 
 def described_as_deleted(table: Table, circumstances: Circumstances) -> dict[str, Any]:
-    """What DeleteTable answers."""
+    """Return the response of DeleteTable."""
     return {
         "TableName": table.name,
         "TableStatus": "DELETING",
@@ -120,14 +120,14 @@ def described_index(table: Table, index: Index, items: int, size: int, circumsta
 
 
 def key_schema(key: KeyNames) -> list[dict[str, str]]:
-    """A key as clients write it."""
+    """Describe a key schema in the wire format."""
     return [
         {"AttributeName": name, "KeyType": kind} for name, kind in zip(key.names(), ("HASH", "RANGE"), strict=False)
     ]
 
 
 def throughput(units: tuple[int, int]) -> dict[str, int]:
-    """Provisioned units, which limit nothing here."""
+    """Describe the provisioned throughput, which is not enforced."""
     return {"NumberOfDecreasesToday": 0, "ReadCapacityUnits": units[0], "WriteCapacityUnits": units[1]}
 
 

@@ -10,7 +10,7 @@ DATA = "com.amazonaws.dynamodb.v20120810#"
 VALIDATION = "com.amazon.coral.validate#"
 SERVICE = "com.amazon.coral.service#"
 
-# Those that do not come from the data model itself.
+# Errors of the service itself, as opposed to the data model.
 FAMILIES = {
     "ValidationException": VALIDATION,
     "SerializationException": SERVICE,
@@ -31,7 +31,7 @@ class ApiError(Exception):
     Attributes:
         name: the exception's name in every SDK.
         status: the HTTP status code.
-        members: what the answer carries besides its message.
+        members: further fields of the response.
         retry_after_ms: how long the client should wait before it tries again, where that helps.
     """
 

@@ -51,7 +51,7 @@ class Front:
         self.point_reads = point_reads(self.service.space, verifier)
 
     def respond(self, method: str, path: str, headers: Headers, body: bytes) -> Response | Awaitable[Response]:
-        """Answer a request, at once where nothing must be waited for."""
+        """Answer a request, without suspending if possible."""
         if self.verifier is None and b"origin" in headers:
             # Without signatures, any web page opened on this machine could reach the data, so refuse browsers.
             headers = {name: text for name, text in headers.items() if name != b"origin"}
@@ -82,12 +82,12 @@ class Front:
 
 
 async def finished_later(reply: Awaitable[Reply], headers: Headers) -> Response:
-    """The same as `finished`, for a reply that is still to come."""
+    """Like `finished`, for a reply that must be awaited."""
     return finished(await reply, headers)
 
 
 def finished(reply: Reply, headers: Headers) -> Response:
-    """An operation's answer with everything that clients check."""
+    """Build the HTTP response for a reply, with the headers that clients check."""
     fields = [
         *common(headers),
         (b"content-type", JSON),

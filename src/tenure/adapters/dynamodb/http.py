@@ -91,12 +91,12 @@ class Connection(asyncio.Protocol):
         self.body_bytes = 0
 
     def forget(self) -> None:
-        """Drop what was read and is not being answered."""
+        """Drop buffered requests that are not being answered."""
         self.clients.held_bytes -= self.body_bytes + sum(len(request.body) for request in self.waiting)
         self.waiting.clear()
         self.begin()
 
-    # What the event loop calls.
+    # Callbacks of the event loop.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register a new client."""
@@ -142,7 +142,7 @@ class Connection(asyncio.Protocol):
         self.transport.write(answer)
         return True
 
-    # What the parser calls.
+    # Callbacks of the parser.
 
     def on_message_begin(self) -> None:
         """The first byte of a request."""
@@ -161,7 +161,7 @@ class Connection(asyncio.Protocol):
             raise ValueError("the head of the request is too large")
 
     def on_headers_complete(self) -> None:
-        """The body comes now; it is refused at once if it says that it is too large."""
+        """The headers are complete. Refuse the request now if its declared body is too large."""
         length = self.headers.get(b"content-length", b"")
         if length.isdigit() and int(length[:20]) > MAX_BODY_BYTES:
             self.refuse(too_large())
@@ -181,7 +181,7 @@ class Connection(asyncio.Protocol):
             self.refuse(too_much())
 
     def on_message_complete(self) -> None:
-        """A request is whole."""
+        """A request is complete."""
         self.reading = False
         if self.closing:
             return
@@ -215,7 +215,7 @@ class Connection(asyncio.Protocol):
         return self.answering is None
 
     async def answer_later(self, request: Request, response: Response | Awaitable[Response]) -> None:
-        """Wait for an answer, or for a client to take those before it; then go on with the next."""
+        """Wait for a response, or for the client to read earlier ones, then continue with the next request."""
         try:
             if not isinstance(response, Response):
                 response = await response

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 __all__ = ["STEP", "complete", "enter"]
 
 STEP = 500  # items
-STEP_BYTES = 4 << 20  # of entries, which one write looks for and makes
+STEP_BYTES = 4 << 20  # the size of the entries that one write creates
 
 
 def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:

@@ -73,7 +73,7 @@ def update_item(request: UpdateItem, circumstances: Circumstances) -> Write:
 
 
 def checked_item(item: object) -> Item:
-    """A new item in canonical form, which must not be too large."""
+    """Return a new item in canonical form, and check its size."""
     settled = settle_item(item)
     if item_size(settled) > MAX_ITEM_BYTES:
         raise invalid("Item size has exceeded the maximum allowed size")
@@ -87,7 +87,7 @@ def check_returned(request: SingleWrite) -> None:
 
 
 def single(request: SingleWrite, circumstances: Circumstances, write: ItemWrite) -> Write:
-    """A write that is an operation by itself."""
+    """Build the operation for a write outside of a batch or transaction."""
     wanted = request.return_values or "NONE"
     bill_wanted = request.return_consumed_capacity
     know_old = wanted != "NONE" or isinstance(write, UpdateWithin)

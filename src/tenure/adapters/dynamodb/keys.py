@@ -1,7 +1,8 @@
 """Encodes item keys as bytes that sort like the values.
 
-A text or a binary is itself, with its zero bytes escaped and an end mark below every byte; a number is sign, exponent
-and digits. What follows an encoded value never disturbs the order, so whole keys are put together by concatenation.
+A string or binary is encoded as its bytes, with zero bytes escaped and a terminator that sorts below every byte. A
+number is encoded as sign, exponent and digits. What follows an encoded value never affects the order, so encoded values
+can be concatenated.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ HASH_BYTES = 4
 
 
 def encoded(kind: str, content: str) -> bytes:
-    """A key attribute's value, complete."""
+    """Encode a key attribute's value, with its terminator."""
     if kind == "N":
         return number(content)
     return opening(kind, content) + END
@@ -35,7 +36,7 @@ def opening(kind: str, content: str) -> bytes:
 
 
 def number(text: str) -> bytes:
-    """A canonical number."""
+    """Encode a canonical number."""
     if text == "0":
         return NOTHING
     digits = text.lstrip("-")
@@ -48,7 +49,7 @@ def number(text: str) -> bytes:
         exponent = len(significant) - len(fraction) - 1
     if len(significant) % 2:
         significant += "0"
-    # Two digits a byte, one more than their number: zero stays below all of them and ends the value.
+    # Two digits per byte, plus one, so that the terminating zero sorts below all of them.
     pairs = bytes(int(significant[at : at + 2]) + 1 for at in range(0, len(significant), 2))
     magnitude = bytes((exponent - SMALLEST_EXPONENT,)) + pairs + ZERO
     return POSITIVE + magnitude if text[0] != "-" else NEGATIVE + magnitude.translate(COMPLEMENT)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["add", "canonical", "decimal", "size", "subtract"]
 
 DIGITS = 38
-MAX_TEXT = 1000  # no number that can be kept needs more, not even with a few useless zeros
+MAX_TEXT = 1000  # enough for any storable number, even with a few redundant zeros
 
 # `Decimal` would also read "NaN", "Infinity", underscores and the digits of other scripts.
 WRITTEN = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", re.ASCII)
@@ -68,7 +68,7 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other
 
 
 def size(text: str) -> int:
-    """What a canonical text counts in an item's size: a byte for two digits on either side of the point, and one."""
+    """A number's share of an item's size: one byte per two digits on either side of the point, plus one."""
     digits = text.lstrip("-")
     whole, _, fraction = digits.partition(".")
     if not fraction:
@@ -86,7 +86,7 @@ def plain(number: Decimal) -> str:
 
 
 def out_of_range(trouble: DecimalException) -> ApiError:
-    """What a client is told when the context refuses a number."""
+    """The error for a number that the decimal context refuses."""
     if isinstance(trouble, Overflow):
         return invalid("Number overflow. Attempting to store a number with magnitude larger than supported range")
     if isinstance(trouble, Subnormal):

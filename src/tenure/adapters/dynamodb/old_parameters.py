@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["condition", "expectation", "update"]
 
-# How each comparison is written in an expression, and how many values it wants besides the attribute.
+# Each comparison's expression operator, and how many values it takes besides the attribute.
 COMPARISONS = {
     "EQ": ("=", 1),
     "NE": ("<>", 1),
@@ -39,7 +39,7 @@ COMPARISONS = {
     "BETWEEN": ("BETWEEN", 2),
 }
 
-# The types of values that a comparison takes; where there is no entry, all.
+# The value types that a comparison accepts. A comparison without an entry accepts all.
 SCALARS = frozenset({"S", "N", "B", "BOOL", "NULL"})
 ORDERED = frozenset({"S", "N", "B"})
 TYPES = {
@@ -122,13 +122,13 @@ def comparison(name: str, operator: str, listed: list[Any], values: Values) -> C
     operands = [values.placeholder(value) for value in listed]
     check_types(operator, listed)
     test = Test(written, (path, *operands))
-    if operator == "NOT_CONTAINS":  # false where there is nothing
+    if operator == "NOT_CONTAINS":  # false for a missing attribute
         return syntax.All((Test("attribute_exists", (path,)), syntax.Not(test)))
     return test
 
 
 def check_types(operator: str, listed: list[Value]) -> None:
-    """Refuse values that a comparison has no use for."""
+    """Refuse values whose type the comparison does not accept."""
     kinds = [kind_of(value) for value in listed]
     if len(set(kinds)) > 1:
         raise invalid(f"{START}AttributeValues inside AttributeValueList must be of same type")
@@ -163,7 +163,7 @@ def update(updates: Mapping[str, OldUpdate]) -> Update:
 
 
 def appending(value: Value) -> Change:
-    """ADD of a list, which the expression of that name does not have."""
+    """The legacy ADD on a list, which ADD in an expression does not support."""
 
     def make(_: Any, current: Value | None) -> Value:
         if current is None:

@@ -1,7 +1,7 @@
 """The result types of operations: an immediate answer, or work to run in one transaction.
 
-Operations check what can be checked without the store when they are called. Their work may be done more than once, so
-it has no effects but its answer and what it writes.
+Operations first validate everything that does not need the store. Their work may be done more than once, so it must
+have no effects except its answer and its writes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Write(NamedTuple):
 
 
 class Circumstances(NamedTuple):
-    """What an operation may know besides its request."""
+    """The context of an operation, besides its request."""
 
     now: float
     region: str

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 __all__ = ["point_reads"]
 
-UNSIGNED = "-"  # stands for a signature that is still to come
+UNSIGNED = "-"  # a placeholder for the signature
 
 
 def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
-    """Reads of one item over `space`, for one event loop; with a `verifier` only of requests that it accepts."""
+    """Create the GetItem fast path over `space`, for one event loop. A `verifier` restricts it to signed requests."""
     signatures = None if verifier is None else accepted(verifier)
     return PointReads(space.instant, schema.TABLES, layout, number, signatures)
 

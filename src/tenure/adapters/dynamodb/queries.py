@@ -1,7 +1,7 @@
 """Query and Scan: a walk over a range of keys, a page at a time.
 
-A page ends after so many items or bytes *read*; only then come the filter and the projection. So a page may be empty
-and not the last.
+The page limits count the items and bytes that are *read*, before the filter and the projection. So an empty page need
+not be the last.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def scan(request: Scan, _: Circumstances) -> Read:
 
     def bounds(table: Table, index: Index | None) -> Range:
         start = prefix(table.number if index is None else index.number)
-        # The smallest hashes that are not below a segment's part of them.
+        # Return the first hash of a segment.
         first, end = (-(-part * HASHES // segments) for part in (segment, segment + 1))
         return Range(
             start + first.to_bytes(keys.HASH_BYTES, "big"),
@@ -107,10 +107,10 @@ def scan(request: Scan, _: Circumstances) -> Read:
 
 
 class Asked:
-    """What Query and Scan have in common, checked."""
+    """The validated parameters that Query and Scan have in common."""
 
     def __init__(self, request: Reading, old: dict[str, Any], new: dict[str, str | None]) -> None:
-        """With the old parameters and the expressions that only one of them has."""
+        """The further arguments are the legacy parameters and expressions that only one of the two has."""
         self.request = request
         self.table = table_name(request.table_name)
         # KeyConditions may be combined with any expression except KeyConditionExpression.
@@ -185,7 +185,7 @@ class Asked:
         scan: bool = False,
         outside: str = OUTSIDE,
     ) -> Read:
-        """The work: one page. `outside` is what is wrong with a starting key beyond `bounds`."""
+        """Read one page. `outside` is the error message for a starting key outside of `bounds`."""
         consistent = bool(self.request.consistent_read)
 
         def work(reader: Reader) -> Answer:
@@ -225,7 +225,7 @@ def found(reader: Reader, table: Table, index: Index | None, where: Range, *, ba
 
 
 def start_position(table: Table, index: Index | None, start: Item, *, scan: bool) -> bytes:
-    """The key of the store at which the page before ended."""
+    """The store key at which the previous page ended."""
     names = {*table.key.names(), *(() if index is None else index.key.names())}
     if start.keys() != names or any(table.kinds[name] not in start[name] for name in names):
         raise invalid(f"{START_KEY}: {MISMATCH}" if scan and index is None else START_KEY)
@@ -237,7 +237,7 @@ def start_position(table: Table, index: Index | None, start: Item, *, scan: bool
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What a reader sees of an item."""
+    """The attributes of an item that a query can see."""
 
     table: Table
     index: Index | None

@@ -1,8 +1,8 @@
 """Measures the memory that streams use, and decides which records to drop.
 
-A record is kept for a day, or until all records together take more than they may: then the stream that takes most loses
-its oldest ones, so that a busy table costs a quiet one nothing. Every member measures, reading each record once: its
-metrics are its own, and the next leader knows the sizes already. The leader drops records.
+A record is kept for a day, or until all records together exceed their limit. Then the largest stream loses its oldest
+ones, so that a busy table costs a quiet one nothing. Every member reads and measures each record once, so that it can
+report metrics and the next leader already knows the sizes. The leader drops records.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Streams:
     """The records of all streams, as far as they are measured."""
 
     def __init__(self, limit: int) -> None:
-        """`limit`: bytes that they may take."""
+        """`limit` is the memory that all records may take, in bytes."""
         self.limit = limit
         self.sizes: dict[int, Sizes] = {}
 

@@ -9,7 +9,7 @@ deletes the data later. The keys are:
     D number hash partition sort    an item
     D number hash partition sort + hash partition sort of the item      an entry of an index; its value: where the + is
     N number                        the item and byte counts of a number, for large tables
-    A, K time id                    an answer kept for a retry (`once`)
+    A, K time id                    an answer kept for a retry (`deduplication`)
 """
 
 from __future__ import annotations
@@ -189,8 +189,8 @@ class Table(Struct, frozen=True):
     def check_index_keys(self, item: Item, old: Item | None = None) -> None:
         """Refuse an item that an index cannot sort.
 
-        `old`: the item that an update has changed. AWS also refuses an update that leaves an attribute alone which was
-        there before its index and does not fit, and says so in other words.
+        `old`: the item that an update has changed. AWS also refuses an update that keeps an unsuitable attribute from
+        before the index existed, with a different message.
         """
         for index in self.indexes:
             for name in index.key.names():
@@ -217,7 +217,7 @@ class Table(Struct, frozen=True):
         return size_fault(value, sort=name == index.key.sort)
 
     def left_alone(self, name: str, value: Value) -> str:
-        """How AWS says that an update has left a value in the item that an index cannot sort."""
+        """AWS's messages for an update that leaves a value in the item that an index cannot sort."""
         ((actual, content),) = value.items()
         if actual != self.kinds[name]:
             return "The update expression attempted to update the secondary index key to unsupported type"
@@ -277,7 +277,7 @@ def check_size(value: Value, *, sort: bool) -> None:
 
 
 def size_fault(value: Value, *, sort: bool) -> str | None:
-    """How a key attribute is too long; None: it is not."""
+    """The message for a key attribute that is too long, or None."""
     size = value_size(value)
     if sort and size > MAX_SORT_BYTES:
         return (
@@ -341,7 +341,7 @@ def find_table(reader: Reader, name: str, message: str = "Requested resource not
 
 
 def save_table(writer: Writer, table: Table) -> None:
-    """Keep a table's description, new or changed."""
+    """Store a new or changed table description."""
     writer.put(TABLES + table.name.encode(), msgspec.json.encode(table))
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 __all__ = ["Server", "serve"]
 
 BACKLOG = 1024
-LOOK_S = 1.0
+POLL_S = 1.0
 CLOSING_S = 5.0  # for requests that are being answered
 
 
@@ -48,7 +48,7 @@ class Server:
         upkeep: bool = True,
         key_file: KeyFile | None = None,
     ) -> None:
-        """See `serve`, which makes what this takes."""
+        """Use `serve` to create a server."""
         self.host, port = listening("dynamodb", address)
         self._front = front
         self._tls = tls
@@ -73,7 +73,7 @@ class Server:
 
     @property
     def url(self) -> str:
-        """What clients take as `endpoint_url`."""
+        """The `endpoint_url` for clients."""
         return f"{'http' if self._tls is None else 'https'}://{self.address}"
 
     @property
@@ -114,9 +114,9 @@ class Server:
         return int(self._server.sockets[0].getsockname()[1])
 
     async def _follow(self, key_file: KeyFile) -> None:
-        """Keep the accepted access keys in step with the file."""
+        """Reload the access keys whenever their file changes."""
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             if key_file.renewed():
                 self._front.accept(Verifier(key_file.secrets))
 
@@ -168,12 +168,12 @@ def serve(
     Args:
         store: where tables and items are kept.
         address: "host:port" to listen on; port 0 takes a free one, see `Server.address`.
-        keys: secrets by access key id. With them every request must be signed; without them any signature will do.
+        keys: secrets by access key id. With them every request must be signed; without them any signature is accepted.
         keys_file: a file to use instead of `keys`, like `~/.aws/credentials`; it is read again when it changes.
         tls: for HTTPS.
         region: the region in ARNs.
         account: the account id in ARNs.
-        insecure: listen on other addresses than loopback although `keys` or `tls` are missing.
+        insecure: listen on addresses other than loopback even if `keys` or `tls` are missing.
         upkeep: also remove what has expired; one member at a time does so.
 
     Raises:

@@ -41,7 +41,7 @@ ENCODER = msgspec.json.Encoder()
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What the client gets."""
+    """The response to a request."""
 
     status: int
     body: bytes
@@ -50,12 +50,12 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """How a request is read, and what it does."""
+    """An operation's request schema and handler."""
 
     decoder: msgspec.json.Decoder[Any]
     prepare: Prepare
     answers: bool = True  # some have an answer without a body
-    large: bool = False  # the others have one item at most, and no use for so many bytes
+    large: bool = False  # the others take at most one item, so they need no large body
 
     def read(self, body: bytes) -> Any:
         """The request in a body."""
@@ -72,7 +72,7 @@ def operation(shape: type[Any], prepare: Prepare, *, answers: bool = True, large
 
 
 def describe_limits(_: shapes.Nothing, __: Circumstances) -> dict[str, Any]:
-    """What an account may provision: nothing here is limited by it."""
+    """Report the account's capacity limits, which are not enforced."""
     return {
         "AccountMaxReadCapacityUnits": 80_000,
         "AccountMaxWriteCapacityUnits": 80_000,
@@ -129,7 +129,7 @@ class Service:
     """DynamoDB's operations over one space."""
 
     def __init__(self, space: Space, *, region: str = "us-east-1", account: str = "000000000000") -> None:
-        """`region` and `account` are what ARNs are made of; they mean nothing else."""
+        """`region` and `account` are only used in ARNs."""
         self.space = space
         self.region = region
         self.account = account
@@ -184,7 +184,7 @@ class Service:
         return answered(write)
 
     async def waited_for(self, target: str, entry: Operation, answer: Awaitable[bytes]) -> Reply:
-        """The reply once the store has answered."""
+        """Wait for the store, and return the reply."""
         try:
             body = await answer
         except Exception as error:  # noqa: BLE001 - told to the client
@@ -193,7 +193,7 @@ class Service:
 
 
 def answered(prepared: Read | Write) -> Callable[[Any], bytes]:
-    """The work of an operation, up to the bytes of its answer."""
+    """Wrap an operation's work so that it returns the encoded response."""
     return lambda instant: ENCODER.encode(prepared.work(instant))
 
 
@@ -204,7 +204,7 @@ def space_of(store: Store | Space) -> Space:
 
 
 def date(space: Space) -> float:
-    """The date in seconds since 1970, from which everything in the tables is reckoned.
+    """The date in seconds since 1970, for all timestamps and expiries in the tables.
 
     It is the group's date if available, so that a wrong wall clock cannot expire items or records.
     """
@@ -213,7 +213,7 @@ def date(space: Space) -> float:
 
 
 def refusal(error: ApiError) -> Reply:
-    """An error as the client gets it."""
+    """Convert an error to a reply."""
     return Reply(error.status, ENCODER.encode(error.body()), error.retry_after_ms)
 
 

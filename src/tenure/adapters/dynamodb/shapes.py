@@ -44,11 +44,11 @@ Comparison = Literal[
 
 
 class Shape(Struct, rename="pascal"):
-    """Members are written `TableName` and known as `table_name`."""
+    """Fields are named `TableName` on the wire and `table_name` in Python."""
 
 
 class Expected(Shape):
-    """An old condition on one attribute."""
+    """A legacy condition on one attribute."""
 
     value: Attributes | None = None
     exists: bool | None = None
@@ -57,14 +57,14 @@ class Expected(Shape):
 
 
 class OldCondition(Shape):
-    """An old condition of a query or a scan on one attribute."""
+    """A legacy query or scan condition on one attribute."""
 
     comparison_operator: Comparison
     attribute_value_list: Annotated[list[Any], Meta(max_length=100)] | None = None
 
 
 class OldUpdate(Shape):
-    """An old change of one attribute."""
+    """A legacy change of one attribute."""
 
     value: Attributes | None = None
     action: Literal["PUT", "ADD", "DELETE"] | None = None
@@ -294,7 +294,7 @@ class Projection(Shape):
 
 
 class Throughput(Shape):
-    """Units a second that a table would be billed for."""
+    """The provisioned capacity units per second."""
 
     read_capacity_units: Positive
     write_capacity_units: Positive
@@ -308,7 +308,7 @@ class MostRequests(Shape):
 
 
 class WarmThroughput(Shape):
-    """Units a second that AWS would be ready for at once."""
+    """The capacity units per second that AWS would have ready immediately."""
 
     read_units_per_second: Positive | None = None
     write_units_per_second: Positive | None = None
@@ -326,7 +326,7 @@ class NewIndex(Shape):
 
 
 class StreamSpecification(Shape):
-    """Whether changes are kept for readers, and what of them."""
+    """Whether a table has a stream, and what its records contain."""
 
     stream_enabled: bool
     stream_view_type: Literal["KEYS_ONLY", "NEW_IMAGE", "OLD_IMAGE", "NEW_AND_OLD_IMAGES"] | None = None
@@ -348,7 +348,7 @@ class Encryption(Shape):
 
 
 class TableSettings(Shape):
-    """What CreateTable and UpdateTable have in common, but for the table's keys and indexes."""
+    """What CreateTable and UpdateTable have in common, except for the table's keys and indexes."""
 
     table_name: TableName
     billing_mode: Billing = None
@@ -359,7 +359,7 @@ class TableSettings(Shape):
     table_class: Literal["STANDARD", "STANDARD_INFREQUENT_ACCESS"] | None = None
     deletion_protection_enabled: bool | None = None
     sse_specification: Encryption | None = field(default=None, name="SSESpecification")
-    # These are refused, by their names, if there is anything in them.
+    # These fields are refused by name unless they are empty.
     resource_policy: Any = None
     replica_updates: Any = None
     global_table_witness_updates: Any = None
@@ -377,7 +377,7 @@ class CreateTable(TableSettings, kw_only=True):
 
 
 class ChangedIndex(Shape):
-    """Another throughput for an index."""
+    """A change of an index's throughput."""
 
     index_name: IndexName
     provisioned_throughput: Throughput | None = None
@@ -501,11 +501,11 @@ class GetRecords(Shape):
 
 
 class Nothing(Shape):
-    """A request without members that matter."""
+    """A request without relevant fields."""
 
 
 class Entries(Shape):
-    """The entries of a batch or a transaction, as yet unread."""
+    """The entries of a batch or a transaction, not decoded yet."""
 
     request_items: dict[str, list[msgspec.Raw]] = {}
     transact_items: list[msgspec.Raw] = []
@@ -514,7 +514,7 @@ class Entries(Shape):
 ENTRIES = msgspec.json.Decoder(Entries)
 MAX_ENTRIES = 100
 
-# How msgspec says what is wrong, and how AWS does.
+# Maps msgspec's error messages to those of AWS.
 MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
 NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)`")
 ENUM = re.compile(r"Invalid enum value (.*?) - at `\$(.*)`")
@@ -522,7 +522,7 @@ LENGTH = re.compile(r"Expected `(?:str|array)` of length ([<>]=) (\d+)(?: - at `
 RANGE = re.compile(r"Expected `int` ([<>]=) (-?\d+)(?: - at `\$(.*)`)?")
 PATTERN = re.compile(r"Expected `str` matching regex '(.*)'(?: - at `\$(.*)`)?")
 BOUNDS = {"<=": "less than or equal to", ">=": "greater than or equal to"}
-STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a member, a place in a list, or any in a map
+STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a field, a list index, or any map entry
 MAX_SHOWN = 1000  # characters of a value in a message
 
 
@@ -544,7 +544,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def check_entries(body: bytes) -> None:
-    """Refuse a large request with too many entries, in a small part of the time that it takes to read them.
+    """Refuse a large request with too many entries, much faster than decoding them would.
 
     Raises:
         ApiError: there are more than any operation takes.
@@ -555,7 +555,7 @@ def check_entries(body: bytes) -> None:
 
 
 def explained(trouble: str, body: bytes) -> ApiError:
-    """What a client is told of a member with a wrong type or value."""
+    """The error for a field with a wrong type or value."""
     if match := MISSING.fullmatch(trouble):
         return violated(
             body, f"{match[2] or ''}.{match[1]}", "Member must not be null", lambda value: value is not None
@@ -616,13 +616,13 @@ def enumerated(member: str) -> tuple[str, ...]:
 
 
 def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[Any], bool]) -> ApiError:
-    """A constraint of the model that does not hold for a member, which is found again in the request.
+    """The error for a field that violates a constraint. Its value is looked up in the request.
 
-    `path` is the member's as msgspec writes it: without keys of maps.
+    `path` is the field's path as msgspec writes it: without keys of maps.
     """
     steps = STEP.findall(path or "")
     found = (".".join(camel(name) for name, _ in steps if name), None)
-    # What follows the member may be anything: no JSON, too deep, or the same member once more, of another type.
+    # Anything may follow the field: invalid JSON, too much nesting, or the same field again with another type.
     with suppress(msgspec.DecodeError, RecursionError, AttributeError, LookupError, TypeError, ValueError):
         found = next((one for one in values_at(msgspec.json.decode(body), steps) if not holds(one[1])), found)
     return constrained(*found, constraint)

@@ -1,7 +1,8 @@
 """Verifies AWS Signature Version 4, which proves a request's sender and integrity.
 
-A key's secret never travels. The client signs the request's headers and the digest of its body with a key that is
-derived from the secret, the day, the region and the service's name; here the same is done and compared.
+A key's secret is never sent. The client signs the request's headers and the digest of its body with a key that is
+derived from the secret, the day, the region and the service's name. The server computes the same signature and compares
+them.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ BLANKS = re.compile(" +")
 
 
 class Claim(NamedTuple):
-    """What an Authorization header says."""
+    """The fields of an Authorization header."""
 
     key: str
     day: str
@@ -42,7 +43,7 @@ class Verifier:
     """Knows the secrets of some access keys."""
 
     def __init__(self, secrets: Mapping[str, str]) -> None:
-        """`secrets` by the access key's id. There may be several, so that they can be changed one after the other."""
+        """`secrets` maps access key ids to secrets. Several keys allow rotating them one at a time."""
         self.secrets = dict(secrets)
 
     def verify(self, method: str, path: str, headers: Mapping[bytes, bytes], body: bytes, now: float) -> None:
@@ -119,7 +120,7 @@ def signed_at(stamp: str) -> float:
 
 
 def check_time(stamp: str, day: str, now: float) -> None:
-    """Refuse what was signed too long ago, or for another day."""
+    """Refuse a signature that is too old, or whose scope names another day."""
     signed = signed_at(stamp)
     if not stamp.startswith(day):
         raise ApiError("InvalidSignatureException", "Date in Credential scope does not match YYYYMMDD from the request")

@@ -47,10 +47,10 @@ __all__ = [
 LAST = b"\x00"  # the number of the newest record
 RECORD = b"\x01"
 NUMBER_BYTES = 8
-FIRST_NUMBER = 10**20  # as clients see it: they expect at least 21 digits
+FIRST_NUMBER = 10**20  # sequence numbers need at least 21 digits for clients
 SHARD = "shardId-00000000000000000000-00000000"
 PAGE_BYTES = 1024 * 1024
-HORIZON = 0  # a bookmark there begins with the oldest record, whichever it is by then
+HORIZON = 0  # a bookmark here starts at the oldest record that is still kept
 TRIMMED = "The operation attempted to read past the oldest stream record in a shard"
 
 
@@ -80,7 +80,7 @@ class Bookmark(Struct, frozen=True, array_like=True):
 
 
 def check_specification(specification: shapes.StreamSpecification | None) -> None:
-    """A view must be given exactly if a stream is wanted."""
+    """Check that a view type is given if and only if the stream is enabled."""
     if specification is None:
         return
     if specification.stream_enabled and specification.stream_view_type is None:
@@ -229,7 +229,7 @@ def describe_stream(request: shapes.DescribeStream, _: Circumstances) -> Read:
 
 
 def get_shard_iterator(request: shapes.GetShardIterator, _: Circumstances) -> Read:
-    """Where to begin to read."""
+    """Return an iterator for the requested position."""
     kind, given = request.shard_iterator_type, request.sequence_number
     if (given is not None) != kind.endswith("SEQUENCE_NUMBER"):
         raise invalid(f"SequenceNumber must be given exactly for iterators at or after one; type: {kind}")
@@ -252,7 +252,7 @@ def get_shard_iterator(request: shapes.GetShardIterator, _: Circumstances) -> Re
 
 
 def written(bookmark: Bookmark) -> str:
-    """An iterator as clients carry it."""
+    """Encode an iterator for clients."""
     return urlsafe_b64encode(msgspec.json.encode(bookmark)).decode()
 
 
@@ -279,7 +279,7 @@ def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Rea
             if size >= PAGE_BYTES:
                 break
         if number == HORIZON:
-            number = newest(reader, stream) + 1  # from here on nothing is missed unnoticed
+            number = newest(reader, stream) + 1  # from here on, a dropped record is detected
         answer: Answer = {"Records": found}
         if stream.enabled or number <= newest(reader, stream):
             answer["NextShardIterator"] = written(Bookmark(at.table, at.label, number))
@@ -289,7 +289,7 @@ def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Rea
 
 
 def told(stream: Stream, number: int, record: bytes, circumstances: Circumstances) -> dict[str, Any]:
-    """A record as clients get it."""
+    """Format a record for clients."""
     kept = msgspec.json.decode(record, type=Record)
     change: dict[str, Any] = {
         "ApproximateCreationDateTime": int(kept.at),

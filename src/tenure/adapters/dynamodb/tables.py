@@ -46,7 +46,7 @@ __all__ = [
 
 START = "One or more parameter values were invalid: "
 MAX_NAMES = 100
-# The members of UpdateTable that change something by themselves, but for those of indexes.
+# The members of UpdateTable that change something by themselves, except those of indexes.
 CHANGEABLE = frozenset(
     {
         "billing_mode",
@@ -125,7 +125,7 @@ def create_table(request: shapes.CreateTable, circumstances: Circumstances) -> W
 
 
 def refuse_unknown(request: shapes.TableSettings) -> None:
-    """Refuse what no table here can have, instead of leaving a client to wait for it."""
+    """Refuse unsupported features, instead of letting the client wait for them."""
     for name, given in (
         ("ResourcePolicy", request.resource_policy),
         ("ReplicaUpdates", request.replica_updates),
@@ -137,7 +137,7 @@ def refuse_unknown(request: shapes.TableSettings) -> None:
 
 
 def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
-    """The table with the key that the client asks for; it is remembered and means nothing here."""
+    """Return the table with the requested encryption key, which is only stored and reported."""
     if specification is None:
         return table
     enabled = specification.enabled is True
@@ -323,7 +323,7 @@ def update_time_to_live(request: shapes.UpdateTimeToLive, _: Circumstances) -> W
 
 
 def describe_time_to_live(request: shapes.OfTable, _: Circumstances) -> Read:
-    """Whether old items are dropped."""
+    """Report whether items expire."""
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:

@@ -78,7 +78,7 @@ def reason(error: ApiError) -> dict[str, Any]:
 
 
 def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
-    """Why nothing was done, for each action."""
+    """The error for a cancelled transaction, with a reason for each action."""
     codes = ", ".join(reason["Code"] for reason in reasons)
     return ApiError(
         "TransactionCanceledException",

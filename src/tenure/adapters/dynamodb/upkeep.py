@@ -69,11 +69,11 @@ class Upkeep:
         self.clock = partial(date, space) if clock is None else clock
         config: Config = getattr(space, "config", None) or Config()
         self.streams = retention.Streams(config.stream_bytes if max_stream_bytes is None else max_stream_bytes)
-        self.entered: dict[Walk, bytes | None] = {}  # how far walks over tables have come
+        self.entered: dict[Walk, bytes | None] = {}  # the progress of each backfill
         self.counts: dict[int, Count] = {}
 
     async def run(self) -> None:
-        """Do what there is to do, for ever."""
+        """Do the background work until cancelled."""
         while True:
             busy = False
             try:
@@ -113,7 +113,7 @@ class Upkeep:
         return True
 
     def due(self, present: list[Table], reader: Reader) -> list[Chore]:
-        """What there is to remove; what only frees memory comes first."""
+        """Return the chores that are due. Those that only free memory come first."""
         now = self.clock()
         chores: list[Chore] = [partial(clear, key) for key, _ in reader.items(DROPPED, keys.after(DROPPED))]
         chores += [partial(retention.drop, records) for records in self.streams.surplus(reader, now)]
@@ -181,7 +181,7 @@ def known(reader: Reader, name: str) -> Table | None:
 
 
 def is_complete(table: Table) -> bool:
-    """Whether every item is entered in every index."""
+    """Whether all indexes are fully backfilled."""
     return all(index.complete for index in table.indexes) and (table.expiry is None or table.expiry.complete)
 
 

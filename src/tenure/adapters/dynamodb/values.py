@@ -1,7 +1,7 @@
 """Attribute values and items: how they are checked, compared, measured and kept.
 
-In memory a value is what travels, an object with one member that names its type: `{"N": "12"}`. `settle` brings what
-a client sent into one canonical form: numbers have one text, the members of sets an order. So two values are equal
+In memory, a value has its wire form: an object with one field that names its type: `{"N": "12"}`. `settle` brings what
+a client sent into one canonical form: each number has one spelling, and sets are sorted. So two values are equal
 exactly if the objects are, however deep, and what the store keeps of an item is the JSON that `GetItem` answers with.
 """
 
@@ -37,7 +37,7 @@ KINDS = frozenset({"S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"})
 MAX_LEVELS = 32
 MAX_ITEM_BYTES = 409_600
 MAX_NAME_BYTES = 65_535
-LONG_NAME = MAX_NAME_BYTES // 4  # characters that may take more
+LONG_NAME = MAX_NAME_BYTES // 4  # a name with more characters may exceed the limit in UTF-8
 DATATYPES = "must contain exactly one of the supported datatypes"
 
 # A record: this format, the item's size, its JSON.
@@ -171,7 +171,7 @@ def check_binary(content: Any) -> None:
 
 
 def wrong_type(content: Any, expected: str) -> ApiError:
-    """A member of a value that is not what its name says."""
+    """The error for a value whose content does not match its declared type."""
     found = {str: "STRING_VALUE", int: "NUMBER_VALUE", float: "DECIMAL_VALUE", bool: f"{content}_VALUE".upper()}
     if type(content) in found:
         return malformed(f"{found[type(content)]} cannot be converted to {expected}")
@@ -184,7 +184,7 @@ def item_size(item: Item) -> int:
 
 
 def value_size(value: Value) -> int:
-    """What a canonical value counts in an item's size."""
+    """Return a canonical value's share of an item's size."""
     ((kind, content),) = value.items()
     if kind == "S":
         return text_size(content)
@@ -202,12 +202,12 @@ def value_size(value: Value) -> int:
 
 
 def text_size(text: str) -> int:
-    """Bytes of a text."""
+    """Return the size of a string in UTF-8."""
     return len(text) if text.isascii() else len(text.encode())
 
 
 def binary_size(text: str) -> int:
-    """Bytes that a Base64 text stands for."""
+    """Return the decoded size of a Base64 string."""
     return len(text) // 4 * 3 - text.count("=", -2)
 
 

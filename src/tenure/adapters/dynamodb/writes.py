@@ -72,7 +72,7 @@ class ItemWrite:
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A write that was decided on and not done yet."""
+    """A write that is validated but not performed yet."""
 
     table: Table
     place: bytes

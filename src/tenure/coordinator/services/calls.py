@@ -45,7 +45,7 @@ class ServiceCalls:
             key: what is limited, such as "login:42".
             limit: how many requests may pass in one window.
             per: the length of a window in seconds. A window begins with its first request.
-            exact: count at the leader, by one write for each call. No request too many passes.
+            exact: count at the leader, by one write for each call. The limit is then never exceeded.
             timeout: seconds to wait if the group must be asked.
 
         Raises:

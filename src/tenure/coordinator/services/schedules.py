@@ -2,7 +2,7 @@
 
 A key holds the record of the last run. A thread takes the schedule's lock, changes the record to "running" by
 compare-and-set, calls the function, writes the result, and releases the lock. The compare-and-set makes a run start
-once. The lock shows that its process lives: a new holder that finds "running" knows that the run was interrupted.
+once. The lock shows that its process is alive: a new holder that finds "running" knows that the run was interrupted.
 
 The group's date decides what is due. A process with a wrong clock could otherwise record a run in the future, and so
 block all runs until then.
@@ -266,7 +266,7 @@ class Runner:
         return (plan.timetable(max(last.due_ms, now_ms)) - now_ms) / 1000
 
     def _compete(self, seen: bytes, wanted: Record) -> float:
-        """Make the attempt `wanted` if the lock is free and the record is still the one `seen` before the lock."""
+        """Start the attempt `wanted` if the lock is free and the record still equals `seen`."""
         if self._loop is not None and not self._loop.is_running():
             return RETRY_S  # leave the run to a process that can make it
         self._is_competing = True
@@ -327,7 +327,7 @@ class Runner:
         return True
 
     def _replace(self, expected: bytes, record: Record) -> bool:
-        """Compare-and-set that insists on knowing its outcome: a guess would lose a run or repeat one."""
+        """A compare-and-set that retries until its outcome is known: a guess would lose a run or repeat one."""
         key, value, unknown = self.plan.key, record.encode(), False
         while True:
             try:

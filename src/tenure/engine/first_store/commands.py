@@ -22,7 +22,7 @@ DELTA_BYTES = 8
 
 
 class Opcode(IntEnum):
-    """What a command asks for."""
+    """The operation of a command."""
 
     SET = 1
     GETSET = 2
@@ -104,7 +104,7 @@ def parse(data: bytes, *, inside: bool = False) -> Command | None:
 
 
 def fits(opcode: Opcode, flags: int, count: int, instant: int) -> bool:
-    """Whether the head is one that the opcode allows."""
+    """Whether the header is valid for the opcode."""
     if flags & ~ALLOWED.get(opcode, 0) or (count != EXACTLY[opcode] if opcode in EXACTLY else count == 0):
         return False
     if opcode is Opcode.MSET and count % 2:

@@ -57,7 +57,7 @@ class Source:
         roster: the group's members and addresses.
         segment_bytes: the size of its segments.
         hard: term, vote, commit index and promise.
-        snapshot: the newest whole one that the log continues; None: the log has everything.
+        snapshot: the newest intact one that the log continues; None: the log has everything.
         command_index: of the last entry up to the snapshot that was not a membership change.
         command_index_certain: whether that is known. The log may no longer have the entry, and not every change left a
             trace elsewhere.
@@ -90,7 +90,7 @@ class Source:
 
 
 def belongs_to_store(name: str) -> bool:
-    """Whether a file is of the log, the snapshots or the identity. Others are the user's, or serve as before."""
+    """Whether a file belongs to the log, the snapshots or the identity. Other files stay as they are."""
     return name.removesuffix(".new") in ("identity", "members") or name.startswith(("wal-", "snap-", "snapnew-"))
 
 
@@ -182,7 +182,7 @@ def named_rightly(links: Path, folder: Path) -> Iterator[None]:
 
 
 def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: list[Entry]) -> Snapshot | None:
-    """The newest whole snapshot that the log continues.
+    """The newest intact snapshot that the log continues.
 
     Raises:
         StorageError: the log is compacted, and no snapshot covers its beginning.
@@ -218,7 +218,7 @@ def segment_bytes(segments: list[Path]) -> int:
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
     """Return the snapshot's last index that is not a membership change, and whether that is certain.
 
-    The log mostly has these entries still. Where it has not (a new member got the snapshot from the leader), the roster
+    The log usually still has these entries. If it does not (a new member got the snapshot from the leader), the roster
     has the indexes at which members came and went, but not those at which they were promoted or demoted.
     """
     changes = {one.index for one in roster.entries if one.index}

@@ -67,9 +67,9 @@ class FirstStore:
                 self.items[state[at + DUMP_ITEM.size : middle]] = (state[middle : middle + value_size], end)
                 at = middle + value_size
         except struct.error as error:
-            raise ValueError(f"the snapshot is not whole: {error}") from None
+            raise ValueError(f"the snapshot is incomplete: {error}") from None
         if at != len(state) or len(self.items) != count:
-            raise ValueError("the snapshot is not whole")
+            raise ValueError("the snapshot is incomplete")
 
     def contents(self) -> Iterator[tuple[bytes, bytes, int]]:
         """Yield the key, value and expiry of every item."""
@@ -155,7 +155,7 @@ class FirstStore:
             self.put(key, value, before[1] if before and flags & Flag.KEEPTTL else command.instant)
 
     def append(self, key: bytes, tail: bytes) -> None:
-        """APPEND: no value becomes longer than the first store let it."""
+        """APPEND, with the first store's limit on the size of a value."""
         before = self.find(key)
         if len(tail) + (len(before[0]) if before else 0) > LONGEST_APPENDED:
             return

@@ -88,7 +88,7 @@ def upgrade(
     """Convert a directory, or resume an interrupted conversion. Returns None if it has the current format.
 
     Args:
-        directory: the member's; it does not run.
+        directory: the directory of a stopped member.
         owner: the cluster and the member that it must belong to; None: any.
         dry_run: carry everything out, and write nothing.
         progress: called now and then with the number of entries done, and of all.
@@ -96,7 +96,7 @@ def upgrade(
     Raises:
         DirectoryLocked: a member runs there.
         ForeignCluster: it does not belong to `owner`. Nothing was changed.
-        DiskFull: there is no room for the new files beside the old ones. Nothing was changed.
+        DiskFull: there is no space for the new files in addition to the old ones. Nothing was changed.
         StorageError: it holds no member, or is damaged. Nothing was changed.
     """
     folder = Path(directory)
@@ -219,7 +219,7 @@ def translate(source: Source) -> Translation:
 
 
 def build(translation: Translation, built: Path, progress: Progress) -> None:
-    """Write the new directory, whole and durable."""
+    """Write the complete new directory durably."""
     source = translation.source
     size = max(source.segment_bytes, LEAST_SEGMENT_BYTES)
     with WriteAheadLog(built, source.cluster_id, source.member_id, segment_bytes=size) as log:

@@ -44,7 +44,7 @@ def kind_of(value: Value) -> str:
 
 
 def ordered(value: Value) -> tuple[str, Any] | None:
-    """Something that compares as the value does among its own type; None for types without an order."""
+    """Return a sort key for comparing values of one type; None for types without an order."""
     ((kind, content),) = value.items()
     if kind == "N":
         return kind, numbers.decimal(content)
@@ -124,7 +124,7 @@ class TestBinder:
         if isinstance(operand, Placeholder):
             value = self.substitutions.value(self.which, operand)
             return lambda _: value
-        if isinstance(operand, Call):  # of `size`: the parser lets no other through
+        if isinstance(operand, Call):  # only `size`: the parser allows no other function here
             (measured,) = operand.operands
             if isinstance(measured, Placeholder):
                 return self.size_of(self.substitutions.value(self.which, measured))
@@ -144,7 +144,7 @@ class TestBinder:
         return lambda _: size
 
     def allow(self, kinds: frozenset[str], *operands: int) -> None:
-        """Refuse values of the request that are of no use to this test."""
+        """Refuse request values whose type this test does not accept."""
         for at in operands or range(len(self.constants)):
             constant = self.constants[at]
             if constant is not None and kind_of(constant) not in kinds:
@@ -245,7 +245,7 @@ class TestBinder:
 
 
 def wrong_operand(which: str, name: str, value: Value) -> Exception:
-    """A value of the request has a type that is of no use to an operator or a function."""
+    """The error for a request value whose type an operator or function does not accept."""
     return complaint(
         which,
         "Incorrect operand type for operator or function; "
@@ -254,13 +254,13 @@ def wrong_operand(which: str, name: str, value: Value) -> Exception:
 
 
 def written(value: Value) -> str:
-    """A value as messages write it."""
+    """Format a value for error messages."""
     ((kind, content),) = value.items()
     return f"{{{kind}:{content}}}"
 
 
 def counted(value: Value | None) -> Value | None:
-    """What `size` gives: characters as UTF-16 counts them, bytes, members; None for what has no size."""
+    """Compute `size`: UTF-16 code units, bytes or members; None for types without a size."""
     if value is None:
         return None
     ((kind, content),) = value.items()
@@ -276,7 +276,7 @@ def counted(value: Value | None) -> Value | None:
 
 
 def begins_with(value: Value | None, opening: Value | None) -> bool:
-    """Whether a text or a binary begins with another."""
+    """Whether a string or binary begins with another."""
     if value is None or opening is None or value.keys() != opening.keys():
         return False
     if "S" in value:
@@ -285,7 +285,7 @@ def begins_with(value: Value | None, opening: Value | None) -> bool:
 
 
 def contains(value: Value | None, sought: Value | None) -> bool:
-    """Whether a text or a binary has this part, a set this member or a list this element."""
+    """Whether a string or binary contains this part, a set this member, or a list this element."""
     if value is None or sought is None:
         return False
     ((kind, content),) = value.items()

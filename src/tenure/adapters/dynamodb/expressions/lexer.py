@@ -37,7 +37,7 @@ class Token(NamedTuple):
 
 
 def complaint(which: str, reason: str) -> ApiError:
-    """What is wrong with the expression that the request calls `which`."""
+    """The error for an invalid expression. `which` names the request parameter."""
     return invalid(f"Invalid {which}: {reason}")
 
 
@@ -45,7 +45,7 @@ class Tokens:
     """The tokens of one expression, read from left to right."""
 
     def __init__(self, which: str, text: str) -> None:
-        """Cut up `text`, which the request calls `which`.
+        """Tokenise `text`. `which` names the request parameter.
 
         Raises:
             ApiError: it is empty or too long.
@@ -84,7 +84,7 @@ class Tokens:
         return token
 
     def word(self) -> str:
-        """The next token as a keyword, which may be written in any case; empty if it is no word."""
+        """The next token as a case-insensitive keyword; empty if it is not a word."""
         token = self.tokens[self.at]
         return token.text.upper() if token.kind == "name" else ""
 
@@ -97,7 +97,7 @@ class Tokens:
         return False
 
     def expect(self, text: str) -> None:
-        """Read this symbol or keyword; anything else is an error of syntax."""
+        """Read this symbol or keyword; anything else is a syntax error."""
         if not self.took(text):
             self.fail()
 
@@ -106,7 +106,7 @@ class Tokens:
         return complaint(self.which, reason)
 
     def fail(self, at: int | None = None) -> NoReturn:
-        """Refuse the token at `at`, or the next one, and show what stands around it."""
+        """Refuse the token at `at`, or the next one, and show its context."""
         at = self.at if at is None else at
         first, last = self.tokens[max(at - 1, 0)], self.tokens[min(at + 1, len(self.tokens) - 1)]
         near = self.text[first.start : last.end]

@@ -1,6 +1,6 @@
 """One grammar for conditions, filters, key conditions, projections and updates.
 
-Conditions are put together with a stack of their own, so parentheses cost no recursion; operators are counted, so a
+Conditions are parsed with an explicit stack, so parentheses cost no recursion; operators are counted, so a
 tree is never deeper than their limit. Trees are cached by their text.
 """
 
@@ -22,7 +22,7 @@ __all__ = ["condition", "projection", "update"]
 MAX_OPERATORS = 300
 MAX_IN_OPERANDS = 100
 MAX_LEVELS = 32
-KEPT = 1024  # trees of each kind
+KEPT = 1024  # cached trees of each kind
 
 COMPARISONS = frozenset({"=", "<>", "<", "<=", ">", ">="})
 TESTS = {"attribute_exists": 1, "attribute_not_exists": 1, "attribute_type": 2, "begins_with": 2, "contains": 2}
@@ -34,7 +34,7 @@ SECTIONS = ("SET", "REMOVE", "ADD", "DELETE")
 
 @lru_cache(KEPT)
 def condition(which: str, text: str) -> Condition:
-    """The tree of a condition that the request calls `which`."""
+    """Parse a condition. `which` names the request parameter."""
     return Parser(Tokens(which, text)).condition()
 
 
@@ -56,7 +56,7 @@ def update(which: str, text: str) -> tuple[Action, ...]:
 
 
 class Open(NamedTuple):
-    """An operator, or a parenthesis, whose right side is still to come."""
+    """An operator or parenthesis whose right side is not parsed yet."""
 
     operator: str
     at: int
@@ -160,7 +160,7 @@ class Parser:
         return Test(name, operands)
 
     def operands(self) -> tuple[Operand, ...]:
-        """What stands between commas up to a closing parenthesis, which is read too."""
+        """Read a comma-separated list, including its closing parenthesis."""
         found = [self.operand()]
         while self.tokens.took(","):
             found.append(self.operand())
@@ -265,7 +265,7 @@ class Parser:
         return Action(section, path, Placeholder(tokens.take().text))
 
     def sum(self) -> Operand:
-        """What SET gives: v | v + v | v - v, or one of them in parentheses."""
+        """Read the right side of SET: v | v + v | v - v, or one of them in parentheses."""
         left = self.new_value()
         for operator in ("+", "-"):
             at = self.tokens.at
@@ -279,7 +279,7 @@ class Parser:
         return left
 
     def new_value(self) -> Operand:
-        """Read what an update can give: path | :value | if_not_exists(path, v) | list_append(v, v) | ( v )."""
+        """Read an operand of an update: path | :value | if_not_exists(path, v) | list_append(v, v) | ( v )."""
         tokens = self.tokens
         self.level += 1
         if self.level > MAX_LEVELS:
@@ -322,12 +322,12 @@ class Parser:
         return Call(name, tuple(operands))
 
     def refuse_lists(self, *operands: Operand) -> None:
-        """Refuse what list_append gives as an operand: it can only be what SET gives."""
+        """Refuse list_append as an operand: it is only allowed as the whole right side of SET."""
         if any(isinstance(operand, Call) and operand.function == "list_append" for operand in operands):
             raise self.misused("list_append")
 
     def misused(self, name: str) -> ApiError:
-        """The error for a known function in a place that is not for it."""
+        """The error for a known function in a position where it is not allowed."""
         return self.tokens.refused(
             f"The function is not allowed to be used this way in an expression; function: {name}"
         )
@@ -353,12 +353,12 @@ class Parser:
 
 
 def is_sum(operand: Operand) -> bool:
-    """Whether it is what + or - gives, which may not be an operand again."""
+    """Whether it is a sum or a difference, which cannot be an operand."""
     return isinstance(operand, Call) and operand.function in {"+", "-"}
 
 
 def join(operator: str, ready: list[Condition]) -> None:
-    """Put what an operator binds into one tree; a row of equal operators becomes one."""
+    """Combine an operator's operands into one tree. A chain of equal operators becomes one node."""
     last = ready.pop()
     if operator == "NOT":
         ready.append(syntax.Not(last))

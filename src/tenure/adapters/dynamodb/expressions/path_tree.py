@@ -1,6 +1,6 @@
-"""Paths put together into one tree, so that a projection or an update walks an item once.
+"""Merges paths into one tree, so that a projection or an update walks an item once.
 
-Two paths that cover each other, or that treat one value as a map and as a list, are refused while the tree is made.
+Two paths that overlap, or that treat one value as a map and as a list, are refused while the tree is built.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Branch(Generic[T]):
-    """One step of the paths that lead through here; at its end a path has a leaf."""
+    """A node of the tree. Each path ends in a leaf."""
 
     __slots__ = ("branches", "leaf")
 
@@ -29,10 +29,10 @@ class Branch(Generic[T]):
 
 
 class Places(Generic[T]):
-    """A tree of paths, with something at the end of each."""
+    """A tree of paths, with a value at the end of each."""
 
     def __init__(self, which: str) -> None:
-        """Of the expression that the request calls `which`."""
+        """`which` names the request parameter, for errors."""
         self.which = which
         self.root: Branch[T] = Branch()
         self.planted: list[Place] = []
@@ -46,17 +46,17 @@ class Places(Generic[T]):
         branch = self.root
         for depth, part in enumerate(place):
             if branch.leaf is not None:
-                raise self.quarrel("overlap", place[:depth], place)
+                raise self.overlap_error("overlap", place[:depth], place)
             if branch.branches and type(part) is not type(next(iter(branch.branches))):
-                raise self.quarrel("conflict", place[:depth], place)
+                raise self.overlap_error("conflict", place[:depth], place)
             branch = branch.branches.setdefault(part, Branch())
         if branch.leaf is not None or branch.branches:
-            raise self.quarrel("overlap", place, place)
+            raise self.overlap_error("overlap", place, place)
         branch.leaf = leaf
         self.planted.append(place)
 
-    def quarrel(self, how: str, common: Place, place: Place) -> Exception:
-        """The error that names `place` and the one before it with which it has `common`."""
+    def overlap_error(self, how: str, common: Place, place: Place) -> Exception:
+        """The error for `place` and an earlier path that shares the prefix `common`."""
         other = next(one for one in self.planted if one[: len(common)] == common)
         return complaint(
             self.which,
@@ -66,7 +66,7 @@ class Places(Generic[T]):
 
 
 def shown(place: Place) -> str:
-    """A path as messages write it."""
+    """Format a path for error messages."""
     return "[" + ", ".join(f"[{part}]" if isinstance(part, int) else part for part in place) + "]"
 
 

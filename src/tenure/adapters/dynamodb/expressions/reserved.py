@@ -1,4 +1,4 @@
-"""Words that no bare attribute name in an expression may be, in any case: AWS's list, its misspellings included."""
+"""AWS's case-insensitive list of words that cannot be bare attribute names, including its misspellings."""
 
 __all__ = ["RESERVED"]
 

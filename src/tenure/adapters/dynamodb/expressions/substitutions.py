@@ -1,4 +1,4 @@
-"""The names and values that a request gives its expressions: every one used must be given, every one given be used."""
+"""A request's expression attribute names and values. All that are used must be defined, and the reverse."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Substitutions:
     """ExpressionAttributeNames and ExpressionAttributeValues of one request."""
 
     def __init__(self, names: dict[str, str] | None, values: dict[str, Any] | None) -> None:
-        """Check what the request gives and bring its values into canonical form."""
+        """Validate the names and values, and bring the values into canonical form."""
         self.names = names or {}
         self.values: dict[str, Value] = values or {}
         self.used: set[str] = set()
@@ -54,7 +54,7 @@ class Substitutions:
             raise invalid("Total size of all values in ExpressionAttributeValues exceeds the limit of 2 MB")
 
     def place(self, which: str, path: Path) -> Place:
-        """A path with the names that its aliases stand for."""
+        """Resolve the aliases in a path."""
         return tuple([self.name(which, part) if isinstance(part, Alias) else part for part in path.parts])
 
     def name(self, which: str, alias: Alias) -> str:
@@ -80,7 +80,7 @@ class Substitutions:
         return value
 
     def finish(self) -> None:
-        """Refuse what no expression of the request has used."""
+        """Refuse names and values that no expression has used."""
         for member, given in (("Names", self.names), ("Values", self.values)):
             unused = [name for name in given if name not in self.used]
             if unused:

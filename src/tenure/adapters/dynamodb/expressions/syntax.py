@@ -1,4 +1,4 @@
-"""What the parser makes of an expression: small immutable trees that know nothing of the request's names and values.
+"""The parser's output: small immutable trees that know nothing of the request's names and values.
 
 So requests with the same expression share a tree. The `bind` functions add each request's names and values.
 """
@@ -76,7 +76,7 @@ Condition: TypeAlias = Test | Not | All | Any
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One change of an update: its section, where, and to or by what."""
+    """One action of an update: its section, its path and its operand."""
 
     section: str
     path: Path

@@ -29,11 +29,11 @@ __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "wrong_type"]
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
-ATTRIBUTE_UPDATES = "AttributeUpdates"  # what the request calls the parameter that came before UpdateExpression
+ATTRIBUTE_UPDATES = "AttributeUpdates"  # the legacy parameter that UpdateExpression replaced
 
 
 class Change(NamedTuple):
-    """What happens at one place."""
+    """The change at one path."""
 
     section: str
     make: Maker
@@ -43,10 +43,10 @@ class Update:
     """All changes of a request."""
 
     def __init__(self, which: str, changes: Iterable[tuple[Place, Change]]) -> None:
-        """Put the changes of the expression `which` together.
+        """Combine the changes of the expression `which`.
 
         Raises:
-            ApiError: two of them are of the same place, or one inside the other.
+            ApiError: two of them have the same path, or one path contains the other.
         """
         self.which = which
         self.changes = list(changes)
@@ -57,14 +57,14 @@ class Update:
 
     @property
     def names(self) -> Iterable[str | int]:
-        """The attributes that are changed, or changed inside."""
+        """The top-level attributes that the update changes."""
         return self.places.root.branches
 
     def applied(self, item: Item | None, key: Item) -> Item:
-        """The new item; where there was none, a new one that has `key`."""
+        """Return the updated item. If there was none, create one with `key`."""
         if item is not None:
             return changed(item, self.places.root, item)
-        creating: Places[Change] = Places(self.which)  # nothing is there to be removed, and that is fine
+        creating: Places[Change] = Places(self.which)  # a new item has nothing to remove, which is no error
         for place, change in self.changes:
             if change.section in {"SET", "ADD"}:
                 creating.plant(place, change)
@@ -76,7 +76,7 @@ class Update:
 
 
 def changed(content: dict[str, Value], branch: Branch[Change], old: Item) -> dict[str, Value]:
-    """A copy of an item or a map, with what the tree says below `branch`."""
+    """Return a copy of an item or map with the changes below `branch` applied."""
     new = dict(content)
     for name, inner in branch.branches.items():
         if isinstance(name, int):
@@ -110,7 +110,7 @@ def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | N
 
 
 def place_in_list(part: str | int) -> int:
-    """A step that must be a place in a list."""
+    """Check that a step of a path is a list index."""
     if isinstance(part, str):
         raise wrong_path()
     return part
@@ -122,19 +122,19 @@ def wrong_path() -> Exception:
 
 
 def wrong_type(which: str) -> Exception:
-    """An item has something of a type that the update cannot work with."""
+    """The error for an attribute whose type does not fit the update."""
     if which == ATTRIBUTE_UPDATES:
         return invalid("Type mismatch for attribute to update")
     return invalid("An operand in the update expression has an incorrect data type")
 
 
 def bind(which: str, actions: Iterable[Action], substitutions: Substitutions) -> Update:
-    """The update that `actions`, which the request calls `which`, describe."""
+    """Bind `actions` to an update. `which` names the request parameter."""
     return Update(which, [bound(which, action, substitutions) for action in actions])
 
 
 def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[Place, Change]:
-    """One change and its place."""
+    """Bind one action, and return it with its path."""
     place = substitutions.place(which, action.path)
     if action.operand is None:
         return place, Change(action.section, lambda _, __: None)
@@ -184,7 +184,7 @@ def in_order(kind: str, members: set[str]) -> list[str]:
 
 
 def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Callable[[Item], Value]:
-    """The function that finds what SET gives in the item as it was."""
+    """Return a function that computes the right side of SET from the old item."""
     if isinstance(operand, Placeholder):
         value = substitutions.value(which, operand)
         return lambda _: value
@@ -219,7 +219,7 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
 
 
 def present(value: Value | None) -> Value:
-    """A value that an update reads, which must be there."""
+    """Return a value that an update reads. It must exist."""
     if value is None:
         raise invalid("The provided expression refers to an attribute that does not exist in the item")
     return value

@@ -1,11 +1,11 @@
-"""A member's clients by id; see `directory.hpp`."""
+"""A member's clients by id; see `client_directory.hpp`."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._redis.connections.types cimport Directory
 
 
-cdef extern from "tenure/_redis/connections/directory.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_redis/connections/client_directory.hpp" namespace "tenure" nogil:
     ctypedef void (*ForLetter)(void* context, uint64_t id, const char* bytes, size_t size) noexcept
     Directory* directory_new(size_t sides) noexcept
     void directory_free(Directory* d) noexcept

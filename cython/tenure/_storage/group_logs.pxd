@@ -30,5 +30,5 @@ cdef void groups_release(Vec[GroupLog]* groups) noexcept nogil
 # Whether `entry` may come next: it replaces an existing entry or directly follows the last.
 cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil
 cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil                # False without memory
-# `voids`: the entries above the snapshot are of another history, so the log is empty behind it. False without memory.
+# `voids`: the entries above the snapshot are of another history, so the log is empty after it. False without memory.
 cdef bint group_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil

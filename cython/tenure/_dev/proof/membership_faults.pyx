@@ -34,10 +34,10 @@ cdef int64_t packed(int kind, uint64_t id) noexcept nogil:
 
 cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
     """Choose a valid change for this process; 0 = none. `voters` counts the voters that would remain."""
-    cdef uint64_t* chance = &w.faults_random
+    cdef uint64_t* rng = &w.faults_random
     cdef bint votes = ids_contain(c.voters, c.voters_count, id)
     cdef bint learns = ids_contain(c.learners, c.learners_count, id)
-    cdef int64_t draw = random_below(chance, 4)
+    cdef int64_t draw = random_below(rng, 4)
     if votes:
         if voters[0] <= w.profile.least_voters:
             return 0
@@ -54,18 +54,18 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
 
 
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
-    cdef uint64_t* chance = &w.faults_random
+    cdef uint64_t* rng = &w.faults_random
     cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
     cdef int64_t change
-    cdef uint64_t id, first = <uint64_t>random_below(chance, w.count)
+    cdef uint64_t id, first = <uint64_t>random_below(rng, w.count)
     fault.direction = TRANSITION_AUTO
     if c.outgoing_count:
         return True     # out of the joint configuration; refused where that happens by itself
     if one_is_lost(w, c):
         return False    # every other voter is needed until it is replaced
-    if random_below(chance, 100) < w.profile.joint_percent:
-        wanted = 1 + <int32_t>random_below(chance, 3)
-        fault.direction = TRANSITION_IMPLICIT if random_below(chance, 2) else TRANSITION_EXPLICIT
+    if random_below(rng, 100) < w.profile.joint_percent:
+        wanted = 1 + <int32_t>random_below(rng, 3)
+        fault.direction = TRANSITION_IMPLICIT if random_below(rng, 2) else TRANSITION_EXPLICIT
     for i in range(w.count):
         id = (first + <uint64_t>i) % <uint64_t>w.count + 1
         change = one_change(w, c, id, &voters)
