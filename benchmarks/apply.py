@@ -1,6 +1,6 @@
 """How fast the native state machine applies what a leader has logged, and how fast keys are read from Python.
 
-Each round fills a new store with a million distinct random keys and 64-byte values, an entry each, and looks keys up at
+Each round fills a new store with a million distinct random keys and 64-byte values, an entry each, and reads keys at
 random. The medians of the rounds count. Run `python benchmarks/apply.py`; the goal is 0.8 million entries a second.
 """
 

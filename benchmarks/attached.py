@@ -1,4 +1,4 @@
-"""What an attached process pays, beside a member in its own process. Run `python benchmarks/attached.py`.
+"""What an attached process pays, compared with a member in its own process. Run `python benchmarks/attached.py`.
 
 A reader is stopped in the middle of a read while the member writes. Reads and writes are timed in turns against a store
 that is not shared, with the same 100,000 keys. Then the holder is killed, alone and as the leader of three.

@@ -1,4 +1,5 @@
-"""Three members that serve DynamoDB's protocol beside dynalite and moto, which keep nothing safe, asked alike in turn.
+"""Three members that serve DynamoDB's protocol compared with dynalite and moto, which store nothing durably. All get
+the same requests in turn.
 
     python benchmarks/dynamodb.py [--seconds 3] [--rounds 3] [--items 10000] [--json FILE]
 
@@ -76,7 +77,7 @@ LOADS["GetItem, one client"] = LOADS["GetItem"]
 
 
 class Peer(NamedTuple):
-    """Somebody who answers DynamoDB's clients."""
+    """A server for DynamoDB clients."""
 
     name: str
     port: int

@@ -5,11 +5,11 @@ beginning at another member, and a reader at each member. The leader is, in turn
 
 - killed (SIGKILL): from the signal to the first write that is acknowledged, and to the first read under the successor's
   lease. A read that a quorum had to confirm does not count;
-- stopped (SIGTERM), and asked to hand over (`tenure transfer-leader`): the longest time in which nobody's write was
+- stopped (SIGTERM), and asked to hand over (`tenure transfer-leader`): the longest time in which no write was
   acknowledged, and in which no read was served under a lease.
 
-Before each turn the cluster is whole: everybody follows, nobody is behind, and a member that was started again has
-waited out the promise that it may have made in its former life. The instants of kills do not follow the heartbeats.
+Before each turn the cluster is whole: all members follow, none is behind, and a member that was started again has
+waited out the promise that it may have made before its restart. The instants of kills do not follow the heartbeats.
 
 Exit status 1: a goal was missed.
 """

@@ -45,8 +45,8 @@ SLACK = {
     "snapshots": 1,
     "entries": 2000,
 }
-# A buffer or a heap that reached its size in a moment's stall keeps it, and memory takes a step, or two. What leaks,
-# however, is more in each part of the run: that is looked for in parts of its last two thirds.
+# A buffer or a heap that grew during a brief stall keeps its size, so memory rises by a step or two. A leak, however,
+# grows in every part of the run. That is checked in the last two thirds.
 PARTS = 5
 CREEP_KIB = 64
 # What no sample may exceed, for it follows from the rules: two snapshot files, one that is being written and one that

@@ -3,7 +3,7 @@
 They speak the Redis protocol to `tenure serve` processes, as any client would, each from a thread of its own and over a
 connection of its own. A `Writer` sends SET to one member and goes to the next one when it is refused or hung up on. A
 `LeaseReader` stays with its member and counts a GET only when that member's `lease_hits` says that this very GET was
-answered under its lease: nobody else may read there meanwhile. Instants are of the lease clock.
+answered under its lease: no other client may read there meanwhile. Instants are of the lease clock.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Served:
 
 
 class Observer:
-    """A thread, and a connection that is made anew when it breaks."""
+    """A thread with a connection that is reopened when it breaks."""
 
     def __init__(self, name: str, pause_s: float) -> None:
         self.served = Served()
@@ -223,7 +223,7 @@ def lease_hits(connection: RedisConnection) -> int:
 
 
 class Panel:
-    """What the members say of themselves, asked for when somebody wants to know. One thread."""
+    """The members' status, fetched on demand. One thread."""
 
     def __init__(self, cluster: DemoCluster) -> None:
         self._cluster = cluster
@@ -251,7 +251,7 @@ class Panel:
             self.forget(id)
 
     def whole(self) -> int | None:
-        """Who leads, if all members follow one that holds a lease and have applied what it had committed."""
+        """The leader, if all members follow one that holds a lease and have applied what it had committed."""
         seen = {id: self.look(id) for id in self._cluster.members}
         told = {id: words for id, words in seen.items() if words is not None}
         if len(told) < len(seen) or len({(words["term"], words["leader_id"]) for words in told.values()}) != 1:

@@ -1,4 +1,4 @@
-"""What sharing a store costs: writes beside those of an unshared store, and the pause after the holder is killed."""
+"""What sharing a store costs: writes, compared with an unshared store, and the pause after the holder is killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A live cluster under pytest-benchmark, the skeleton beside it.
+"""A live cluster under pytest-benchmark, compared with the skeleton.
 
 Run `pytest benchmarks/test_cluster.py --benchmark-group-by=group`. The leader is a member in this process, its
 followers are processes of their own. `tenure bench` measures the same in interleaved rounds and judges it; this is for

@@ -29,7 +29,7 @@ def python_imports(path: Path) -> Iterator[str]:
 
 
 def module_of(name: str, modules: Iterable[str]) -> str | None:
-    """The module that `name` is, or in which it stands."""
+    """The module that `name` is, or that defines it."""
     return next((module for module in (name, name.rpartition(".")[0]) if module in modules), None)
 
 

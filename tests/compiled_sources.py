@@ -1,7 +1,7 @@
-"""What the compiled core is made of, read from its sources: modules, what each depends on, who cimports whom.
+"""What the compiled core is made of, read from its sources: modules, what each depends on, and which cimports which.
 
 Used by `conftest.py` (is a module older than a source it was made from?) and by the import contract. It reads text
-with a few patterns, so it sees every `cimport` and every quoted include of ours, wherever they stand.
+with a few patterns, so it sees every `cimport` and every quoted include of ours, wherever they are.
 """
 
 from __future__ import annotations

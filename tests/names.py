@@ -1,7 +1,8 @@
 """Tests with names of their own: a hosts file that only they read, and may change, by Debian's libnss-wrapper.
 
 The library has to be loaded before the process starts. So a test that is marked by `own_names` runs in a process of its
-own, made of the same file by pytest; there `Names` says who has which address. Processes that it starts inherit them.
+own, made of the same file by pytest; there `Names` says which name has which address. Processes that it starts inherit
+them.
 """
 
 from __future__ import annotations

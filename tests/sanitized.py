@@ -1,11 +1,11 @@
 """Runs tests against the instrumented copies of the compiled modules. `python -m tests.sanitized thread tests/unit`
 
 `make tsan` and `make asan` build the copies and come here. Each folder of tests is a run of its own, so that a crash in
-one leaves the others. A sanitizer writes what it finds into a file for each process, and the files are judged at the
-end: a report of any process fails the run, also one of a member that a test killed, or whose exit status nobody saw.
+one leaves the others. A sanitizer writes what it finds into a file for each process, and the files are checked at the
+end: a report of any process fails the run, also one of a member that a test killed, or whose exit status no test saw.
 
 A test proves nothing about a process that runs other modules than the instrumented ones. So the processes that descend
-from the run are looked at while it lasts, and one with a compiled module of ours from elsewhere fails the run too.
+from the run are inspected while it lasts, and one with a compiled module of ours from elsewhere fails the run too.
 
 Exit status: 66 after a report or such a process, else that of the first run of pytest that failed.
 """
@@ -30,7 +30,7 @@ from tests.compiled_sources import ROOT, compiled_modules
 REPORTED = 66
 LIBRARIES = {"thread": ("libtsan.so",), "address": ("libasan.so", "libubsan.so")}
 FOLDERS = {"thread": "tsan", "address": "asan"}
-LOOK_S = 0.5
+POLL_S = 0.5
 SHOWN = 20
 MAPPED = re.compile(r"\s(/.+\.so)$", re.MULTILINE)
 MODULES = tuple(f"/{name.replace('.', '/')}{sysconfig.get_config_var('EXT_SUFFIX')}" for name in compiled_modules())
@@ -75,7 +75,7 @@ def environment(sanitizer: str, build: Path, reports: Path) -> dict[str, str]:
     options = {
         "thread": {"TSAN_OPTIONS": f"exitcode={REPORTED} {log} suppressions={excused} die_after_fork=0"},
         "address": {
-            # Python's own memory is not given back at its end. Who asks for too much gets null, as elsewhere.
+            # Python does not free its own memory at exit. A request for too much memory gets null, as elsewhere.
             "ASAN_OPTIONS": f"detect_leaks=0 allocator_may_return_null=1 exitcode={REPORTED} {log}",
             "UBSAN_OPTIONS": f"print_stacktrace=1 exitcode={REPORTED}",
             "UBSAN_REPORTS": f"{reports / 'undefined'}",
@@ -105,7 +105,7 @@ def ancestry() -> dict[int, int]:
 
 
 class Watch(threading.Thread):
-    """Looks at what the processes below this one have loaded."""
+    """Checks which modules the descendants of this process have loaded."""
 
     def __init__(self, library: Path) -> None:
         super().__init__(name="watch", daemon=True)
@@ -115,7 +115,7 @@ class Watch(threading.Thread):
         self.strangers: dict[int, str] = {}
 
     def run(self) -> None:
-        while not self.over.wait(LOOK_S):
+        while not self.over.wait(POLL_S):
             parents = ancestry()
             for pid in parents:
                 if self.is_ours(pid, parents):

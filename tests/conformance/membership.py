@@ -1,7 +1,7 @@
 """Changes of membership in the files' words, and the `confchange` files: changes made to an empty configuration.
 
 A change is a word: a letter (`v` voter, `l` learner, `r` remove, `u` update) and a member. `simple`, `enter-joint
-[autoleave=true]` and `leave-joint` print the configuration and everybody's progress, or why nothing was changed.
+[autoleave=true]` and `leave-joint` print the configuration and every member's progress, or why nothing was changed.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class Worker:
             self.record(op="get", key=key, call_ns=call_ns, ret_ns=time.monotonic_ns(), value=value)
             return
         call = {"op": "incr", "key": key, "call_ns": call_ns}
-        self.record(**call, status="unknown")  # stands unless a later line replaces it
+        self.record(**call, status="unknown")  # applies unless a later line replaces it
         try:
             value = self.store.increment(key, timeout=4 * TIMEOUT_S)
         except OutcomeUnknown:

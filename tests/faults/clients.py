@@ -130,14 +130,14 @@ class Book:
 
 @dataclass
 class Client:
-    """One client: it goes to whom it takes for the leader, and elsewhere when that turns out wrong."""
+    """One client. It asks the member that it believes to be the leader, and another one if that is wrong."""
 
     name: str
     cluster: Cluster
     book: Book
     seed: int
     pause_s: float = 0.002
-    answer_s: float = 1.5  # then it goes elsewhere: a member that stands still must not hold all clients
+    answer_s: float = 1.5  # then it asks another: a paused member must not hold up all clients
     shared_keys: int = 4
     counters: int = 2
     value_bytes: int = 0
@@ -209,7 +209,7 @@ class Client:
             connection.close()
 
     def whom(self) -> tuple[int, ...]:
-        """Who may be asked; members come and go."""
+        """The members that may be asked, which change over time."""
         return self.targets or tuple(self.cluster.members)
 
     def how(self, source: random.Random) -> dict[str, Any]:

@@ -52,7 +52,7 @@ def wait_until(what: str, condition: Any, timeout_s: float, step_s: float = 0.01
 
 
 class Process:
-    """One life of one member."""
+    """One process of one member, from its start to its end."""
 
     def __init__(self, command: list[str], environment: dict[str, str], log: Path) -> None:
         self.log = log
@@ -146,7 +146,7 @@ class Cluster:
             self.addresses = {id: dict(hosts) for id in self.members}
         elif network == "proxy" or proxied:
             self.network = Network()
-            self.config["tells_address"] = False  # else they would find each other beside the proxies
+            self.config["tells_address"] = False  # otherwise they would connect directly, bypassing the proxies
             pairs = [(dialler, target) for dialler in self.members for target in self.members if dialler != target]
             for (dialler, target), port in zip(pairs, ports[3:9], strict=True):
                 self.network.add(dialler, target, own[target], port)
@@ -270,7 +270,7 @@ class Cluster:
         return took
 
     def stop(self, id: int) -> None:
-        """SIGSTOP, and wait until every thread of it stands still."""
+        """SIGSTOP, and wait until every thread has stopped."""
         os.kill(self.processes[id].pid, signal.SIGSTOP)
         tasks = Path(f"/proc/{self.processes[id].pid}/task")
 
@@ -323,7 +323,7 @@ class Cluster:
         return answer if answer["status"] == "ok" else None
 
     def leaders(self, among: tuple[int, ...] | None = None) -> dict[int, int]:
-        """Who believes to lead: term by member."""
+        """The members that believe that they lead, with their terms."""
         found = {}
         for id in among or self.members:
             status = self.status(id)

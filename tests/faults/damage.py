@@ -1,6 +1,6 @@
-"""A member's log as bytes: where its batches stand, and how to damage it the way disks and power cuts do.
+"""A member's log as bytes: where its batches are, and how to damage it the way disks and power cuts do.
 
-It knows the layout from the outside, as somebody with a hex editor would; see `format.hpp`.
+It knows the layout from the outside, as a person with a hex editor would; see `format.hpp`.
 """
 
 from __future__ import annotations

@@ -126,7 +126,7 @@ class Server:
                         self.lock.notify_all()
 
     def drain(self) -> bool:
-        """Wait until everybody who asked has been answered; whether they have."""
+        """Wait until every pending request is answered. Returns whether they are."""
         with self.lock:
             return self.lock.wait_for(lambda: self.busy == 0, GRACE_S)
 
@@ -274,7 +274,7 @@ class Server:
         return {"out": self.engine.transfer_leadership(request.get("target"), timeout=2.0)}
 
     def do_change(self, request: dict) -> dict:
-        """Change the group; answers who votes and who follows then."""
+        """Change the group. Returns the resulting voters and learners."""
         changes = [MemberChange(Change[one["change"]], one["id"], one.get("address")) for one in request["changes"]]
         found = self.engine.change_members(changes, timeout=request.get("timeout", 5.0))
         return {"voters": list(found.voters), "learners": list(found.learners)}
@@ -292,7 +292,7 @@ class Server:
         return {"out": self.engine.take_snapshot(timeout=5.0)}
 
     def do_hold_gil(self, request: dict) -> dict:
-        """One C call that does not let go of the GIL; on a free-threaded interpreter it holds nobody up."""
+        """One C call that does not let go of the GIL; on a free-threaded interpreter it blocks no other thread."""
         began = time.monotonic_ns()
         ctypes.PyDLL(None).usleep(int(request["seconds"] * 1e6))
         return {"out": time.monotonic_ns() - began}

@@ -1,6 +1,6 @@
 """A network of the kernel's own between members: each in a network namespace, on a bridge in a namespace of its own.
 
-What is cut is lost, silently and in one direction if asked: the sender's neighbour table names an address that nobody
+What is cut is lost, silently and in one direction if asked: the sender's neighbour table names an address that no host
 has, so the packets die on the bridge, acknowledgements of TCP included. Nothing is left to ask on the way, so no ARP
 can undo a cut or spoil a measurement. Nothing but the names of the namespaces is visible outside, and what a killed
 test left behind goes when the next one begins.

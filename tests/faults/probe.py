@@ -1,4 +1,4 @@
-"""Somebody who asks one member one thing without pause, whatever becomes of it, and remembers each answer."""
+"""A client that keeps sending one request to one member, whatever happens to it, and records each answer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A network between members that can be held up: one small proxy for each directed pair (who dials, who is dialled).
+"""A network between members that can be held up: one small proxy for each directed pair (dialler, listener).
 
 Bytes are forwarded in order and unchanged; a link that is held keeps them (as TCP does over a network that loses
 packets) until it is let go. What goes to a member and what comes from it can be held separately, and slowed down.
@@ -111,7 +111,7 @@ class Network:
             self.changed.notify_all()
 
     def dawdle(self, sender: int, receiver: int, count: int) -> None:
-        """Take the time that so many bytes take on a slow link; what comes meanwhile goes along with the next ones."""
+        """Wait as long as these bytes take on a slow link. What arrives meanwhile is sent with the next ones."""
         with self.changed:
             slow = [self.slowed[id] for id in (sender, receiver) if id in self.slowed]
             if slow:

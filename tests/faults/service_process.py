@@ -1,7 +1,7 @@
 """A service with a member inside that watches, locks and writes, and keeps a diary: a line of JSON for each event.
 
-Run as a script by `test_observers.py`, never by hand. Started again it goes on where its diary ends. SIGTERM: it writes
-one last key, and says so when it has seen that of every member.
+Run as a script by `test_observers.py`, never by hand. After a restart it resumes where its diary ends. SIGTERM: it
+writes one last key, and says so when it has seen that of every member.
 
     {"change": [place, key]}                what the watcher was told
     {"anew": [version, keys]}               the watcher had been away for too long, and has read everything instead
@@ -38,14 +38,14 @@ def listed(value: bytes | None) -> list[int]:
 
 
 class Service:
-    """One life of it."""
+    """One run of the service."""
 
     def __init__(self, folder: Path, id: int, members: dict[int, str]) -> None:
         self.id, self.members = id, members
         self.diary = (folder / f"diary-{id}.jsonl").open("ab", buffering=0)
         text = Path(self.diary.name).read_bytes()
         lines = text[: text.rfind(b"\n") + 1].splitlines()
-        self.diary.truncate(text.rfind(b"\n") + 1)  # the last line of a life that was killed may be half a line
+        self.diary.truncate(text.rfind(b"\n") + 1)  # the last line of a killed process may be incomplete
         self.place: Any = 0
         self.ended: set[str] = set()
         for event in map(json.loads, lines):

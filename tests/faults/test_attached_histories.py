@@ -133,7 +133,7 @@ def stop_and_kill(machines: list[Machine], pid: int, machine: Machine, prepare: 
     os.kill(pid, signal.SIGSTOP)
     try:
         wait_for_work(workers_of(other for other in machines if other is not machine))
-        time.sleep(STOP_S)  # the other workers of its machine go on reading what is now out of date
+        time.sleep(STOP_S)  # the other workers of its machine keep reading what is now out of date
     finally:
         os.kill(pid, signal.SIGCONT)
     wait_for_work(workers_of(machines))

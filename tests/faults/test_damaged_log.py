@@ -13,7 +13,7 @@ from tests.faults.cluster import Cluster, judge, tail, wait_until
 from tests.faults.conftest import LONG
 
 QUICK: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "segment_bytes": 4 << 20}
-UNLIKE = {"lock", "identity"}  # who tried last, and how often somebody tried to start (H28)
+UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the number of attempts (H28)
 
 
 def caught_up(cluster: Cluster, id: int) -> bool:
@@ -22,7 +22,7 @@ def caught_up(cluster: Cluster, id: int) -> bool:
 
 
 def lose(cluster: Cluster, load: Load, victim: int) -> Path:
-    """The member is killed, and its group goes on; its newest segment."""
+    """Kill the member while its group continues. Returns its newest segment."""
     load.wait_for_writes(100)
     cluster.kill(victim)
     load.wait_for_writes(50)

@@ -1,4 +1,4 @@
-"""One member's disk goes wrong: full, failing or stalled. Its clients get typed errors, the others go on, nothing is
+"""One member's disk goes wrong: full, failing or stalled. Its clients get typed errors, the others continue, nothing is
 lost.
 """
 
@@ -130,7 +130,7 @@ def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book
 
 @pytest.mark.timeout(90)
 def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when every client goes on waiting for one slow disk, which answers too soon to count as stalled."""
+    """Fails when every client keeps waiting for one slow disk, which answers too soon to count as stalled."""
     with Cluster(tmp_path, seed=seed, election_timeout_s=3.0, heartbeat_s=0.1) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)

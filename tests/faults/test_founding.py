@@ -1,7 +1,7 @@
 """How a group begins, and how its members come back: lost disks, old copies, and members that are written into a file.
 
 docs/lease-safety.md, rules 9 to 11, with real processes and directories. In each test something that was acknowledged
-would be lost, or a second group would answer beside the first, if empty or old directories counted like others.
+would be lost, or a second group would answer in addition to the first, if empty or old directories counted like others.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ QUIET_S = 2.5  # more than two election timeouts: a member that founds or votes 
 
 @pytest.fixture
 def cluster(tmp_path: Path, seed: int) -> Iterator[Cluster]:
-    """Three members that nobody has started yet."""
+    """Three members that are not started yet."""
     one = Cluster(tmp_path, seed=seed, election_timeout_s=0.6, heartbeat_s=0.05)
     with contextlib.closing(one):
         yield one
 
 
 def start_all(cluster: Cluster) -> int:
-    """Start all three; returns who leads."""
+    """Start all three, and return the leader."""
     for id in cluster.members:
         cluster.spawn(id)
     for id in cluster.members:
@@ -129,11 +129,11 @@ def test_a_group_of_one_that_lost_its_disk_does_not_begin_anew_beside_what_it_ha
         cluster.change({"change": "ADD_VOTER", "id": id, "address": everybody[id]})
     lose_disk(cluster, 1)
     cluster.leader(among=(2, 3))
-    cluster.start(1)  # it knows nobody else, so it founds at once
+    cluster.start(1)  # it knows no other member, so it founds a group at once
     wait_until("it has stopped", lambda: (cluster.status(1) or {}).get("failure") == "begun_anew", 20.0)
     cluster.terminate(1)
     assert "began a new group" in cluster.refused_start(1)
-    # with an empty directory and everybody in its settings it comes back
+    # it comes back with an empty directory and all members in its settings
     shutil.rmtree(cluster.directories[1])
     cluster.addresses[1] = everybody
     cluster.start(1)
@@ -208,7 +208,7 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
         wait_until("it remembers", lambda new=new: (cluster.status(loser) or {}).get("member") == new, 10.0)
     write(cluster, "k", "w")
     cluster.settle()
-    # That somebody else answers where the former members were is in order.
+    # It is fine that other members answer at the former members' addresses.
     wait_until("nobody complains", lambda: not any(notices(cluster, id) for id in cluster.members), 3.0)
 
 
@@ -254,7 +254,7 @@ def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(clu
 def test_a_copy_learns_what_it_once_acknowledged_and_elects_nobody_who_lacks_it(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    """Two processes run on copies of one directory; then everybody ends who has the write, and the copy is left."""
+    """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""
     leader = start_all(cluster)
     copied, behind = (id for id in cluster.members if id != leader)
     write(cluster, "k", "old")

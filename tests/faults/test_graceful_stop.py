@@ -1,4 +1,4 @@
-"""A leader that is asked to stop hands over first: its clients hardly notice, and everybody who waits is answered."""
+"""A leader that is asked to stop hands over first: its clients hardly notice, and every waiting caller is answered."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIMEOUT_S = 1.0
 def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when the successor has to wait for an election timeout or for the promises, or a caller is left waiting.
 
-    A stopped member ends with an error, which `terminate` asserts, if anybody who asked it was not answered.
+    A stopped member ends with an error, which `terminate` asserts, if any of its callers was not answered.
     """
     gaps = []
     with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:

@@ -25,7 +25,7 @@ def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(120)
 def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path) -> None:
-    """Fails when it does not, does so without a snapshot, or when the leader refuses anybody meanwhile."""
+    """Fails when it does not, does so without a snapshot, or when the leader refuses a request meanwhile."""
     plan = long_log.Plan(laggard_every=500, laggard_keys=5_000, window_s=1.0, limit_s=40)
     found = long_log.laggard(plan, tmp_path)
     assert not found["problems"], found["problems"]

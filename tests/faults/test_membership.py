@@ -31,7 +31,7 @@ def join(cluster: Cluster, id: int) -> None:
 
 
 def remove_leader(cluster: Cluster, book: Book, load: Load) -> int:
-    """The leader is removed while it serves reads from its lease, and lives on for a moment; who it was."""
+    """Remove the leader while it serves reads from its lease, and let it run for a moment. Returns its id."""
     leader = cluster.leader()
     term = cluster.leaders()[leader]
     with LeaseProbe(book, cluster.port(leader), "k0") as probe:
@@ -74,7 +74,7 @@ def die_in_a_change(cluster: Cluster, load: Load, source: random.Random) -> None
 
 
 def check_group(cluster: Cluster) -> None:
-    """Members that have applied the same know the same group, whether they lived through its changes or came back."""
+    """Members that have applied the same know the same group, whether or not they were up during its changes."""
     found = {id: cluster.ask(id, op="group") for id in cluster.members}
     known = {id: {name: one[name] for name in ("voters", "learners", "joint")} for id, one in found.items()}
     meant = {"voters": sorted(cluster.members), "learners": [], "joint": False}

@@ -144,7 +144,7 @@ def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book, seed: i
         with beside, probe, busy_python(cluster, leader, op="hold_gil", seconds=HOLD_S):
             began = time.monotonic()
             with contextlib.closing(Connection(cluster.port(leader))) as connection:
-                connection.ask(60.0, op="status")  # nobody is served before the GIL is free
+                connection.ask(60.0, op="status")  # no request is served before the GIL is free
             held_s = time.monotonic() - began
         assert held_s > HOLD_S - 1.0, f"the GIL was not held: an answer came after {held_s:.2f} s"
         assert numbers(cluster) == before

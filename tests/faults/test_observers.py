@@ -1,5 +1,5 @@
 """Services that watch, lock and transact while members are killed and stopped: all see each change once, in one order,
-no two hold the lock, and the transactions stand one after another.
+no two hold the lock, and the transactions are serializable.
 """
 
 from __future__ import annotations
@@ -63,9 +63,9 @@ class Services:
 
 
 def judge_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
-    """What is wrong with what the watchers were told; None: nothing.
+    """The fault in what the watchers saw, or None.
 
-    Somebody who was away for too long has read everything anew, at one instant, and goes on behind it.
+    A watcher that was away for too long has read a new snapshot, and continues after it.
     """
     together: dict[tuple[int, int], str] = {}
     for change in (event["change"] for diary in diaries.values() for event in diary if "change" in event):
@@ -96,7 +96,7 @@ def judge_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
 
 
 def judge_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int, int, int]]) -> str | None:
-    """What is wrong with who held the lock; None: nothing."""
+    """The fault in the history of the lock's holders, or None."""
     gave = {event["gave"]: event["at_ns"] for diary in diaries.values() for event in diary if "gave" in event}
     held = sorted(
         (event["at_ns"], event["wanted_ns"], event["took"], id)

@@ -111,8 +111,8 @@ def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: i
     """Fails when a lease outlives the election of a successor, a minority decides, or one that was cut off stays so. On
     a build without the expiry check 5 of 12 rounds did.
 
-    One direction at a time as well: a leader that hears nobody must give up although it is heard, and one that nobody
-    hears must be succeeded although it hears everybody.
+    One direction at a time as well: a leader that hears no member must give up although it is heard, and one that no
+    member hears must be succeeded although it hears all of them.
     """
     with (
         Cluster(tmp_path, seed=seed, network=network, **QUICK) as cluster,

@@ -44,10 +44,10 @@ def lose_leader(cluster: Cluster, load: Load) -> None:
 
 
 def lose_only_copies(cluster: Cluster, load: Load, source: random.Random) -> int:
-    """The killed leader alone can bring back what it acknowledged. Returns a member that stands still.
+    """The killed leader alone can bring back what it acknowledged. Returns a paused member.
 
     One follower is killed first, so that what is acknowledged from then on is with the leader and the other follower;
-    then the other stands still, the leader is killed, and both that were killed come back and form a majority.
+    then the other is paused, the leader is killed, and both that were killed come back and form a majority.
     """
     leader = cluster.leader()
     one, other = source.sample([id for id in cluster.members if id != leader], 2)
@@ -105,7 +105,7 @@ def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
 @pytest.mark.timeout(90)
 @pytest.mark.parametrize("everybody", [False, True])
 def test_without_syncs_the_loss_is_found(everybody: bool, tmp_path: Path, book: Book, seed: int) -> None:
-    """The control: the same over a log that is never synced but for its beginning, without which nobody votes."""
+    """The control: the same with a log that is synced only at its beginning, without which no member votes."""
     with Cluster(tmp_path, seed=seed, environment=POWER_LOSS, **QUICK) as cluster:
         cluster.leader()
         cluster.config["fsync"] = "never"

@@ -21,7 +21,7 @@ PROGRAM = Path(__file__).parent / "machine_process.py"
 
 
 class Member:
-    """One life of one member after the other, all of which write into one file."""
+    """The successive processes of one member, which all write to one file."""
 
     def __init__(self, folder: Path, id: int, addresses: list[str]) -> None:
         self.folder, self.id, self.addresses = folder, id, addresses
@@ -88,7 +88,7 @@ def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(t
         for one in members:
             one.ask()
         wait_until("everybody says what it holds", lambda: all(one.holds() for one in members), 60, 0.1)
-        for one in members:  # again: now nobody writes any more
+        for one in members:  # again, now that the writes have stopped
             one.ask()
         wait_until(
             "everybody holds the same",

@@ -30,10 +30,10 @@ RECORDED = sorted((Path(__file__).with_name("recorded")).iterdir())
 FIRST, LATER = (
     RECORDED[0],
     RECORDED[1:],
-)  # nobody of today talks to members of the first, or reads what is not converted
+)  # the current build neither talks to members of the first nor reads unconverted data
 CURRENT = "v3"  # a recording of the versions that this build writes
 IDENTITY_BYTES, SEGMENT_HEADER_BYTES, SNAPSHOT_HEADER_BYTES = 64, 128, 1088
-UNLIKE = {"lock", "identity"}  # who tried last, and how often somebody tried to start (H28)
+UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the number of attempts (H28)
 
 
 def recording(folder: Path) -> dict[str, Any]:
@@ -111,7 +111,7 @@ def test_the_directory_of_a_former_build_is_read(folder: Path, tmp_path: Path) -
         assert status.applied_index > meant["applied"]
         group = engine.configuration()
         assert (group.voters, group.learners) == ((1,), ())
-        with pytest.raises(errors.AlreadyMember):  # the roster of that time remembers who was removed
+        with pytest.raises(errors.AlreadyMember):  # the roster of that time remembers the removed members
             engine.add_learner(2, "127.0.0.1:9")
         engine.propose(encode([b"SET", b"new", b"value"]))
 

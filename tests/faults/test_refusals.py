@@ -1,7 +1,7 @@
 """What clients are told while their leader is lost: a refused write never happens, a connection keeps its order.
 
-The clients stand at followers, and give up or are refused before an election can end. The hand-written histories at the
-end hold one fault each, which the judges must find.
+The clients are connected to followers, and give up or are refused before an election can end. The hand-written
+histories at the end hold one fault each, which the judges must find.
 """
 
 from __future__ import annotations

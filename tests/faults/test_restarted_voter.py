@@ -49,7 +49,7 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
     with contextlib.ExitStack() as stack:
         reader = stack.enter_context(contextlib.closing(Connection(cluster.port(leader))))
         assert book.run(reader, "writer", "set", key, "before")["status"] == "ok"
-        cluster.settle()  # nobody votes for a candidate whose log is shorter than its own
+        cluster.settle()  # no member votes for a candidate whose log is shorter than its own
         cluster.network.hold(*both_ways(leader, candidate))
         time.sleep(PROMISE_S + 0.2)
         status = cluster.status(leader)

@@ -1,5 +1,5 @@
-"""All members are restarted one after the other while clients write and read: nothing acknowledged is lost, and nobody
-waits for longer than one election takes.
+"""All members are restarted one after the other while clients write and read: nothing acknowledged is lost, and no
+client waits for longer than one election takes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def caught_up(cluster: Cluster, id: int) -> bool:
 def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, long: bool, how: str) -> None:
     """Fails when a member comes back without what it acknowledged, or when leadership is lost for longer than it must.
 
-    A graceful stop hands over, so nobody waits for an election; a killed leader costs one election and no more.
+    A graceful stop hands over, so no client waits for an election; a killed leader costs one election and no more.
     """
     with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:
         cluster.leader()

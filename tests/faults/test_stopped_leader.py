@@ -1,15 +1,15 @@
-"""The leader stands still, a successor acknowledges a write, and only then reads are queued into the old leader's
+"""The leader is paused, a successor acknowledges a write, and only then reads are queued into the old leader's
 sockets.
 
-When it goes on, its request threads run at once, before it has heard of anything: it still takes itself for the leader,
+When it resumes, its request threads run at once, before it has heard of anything: it still takes itself for the leader,
 its word still holds a lease, and only the comparison of that lease's end with the clock stands between the readers and
 a stale value. Every round asserts that the schedule was just that: the successor's write was acknowledged before the
 first read was sent, and the reads were answered by the old process after SIGCONT. In even rounds the network delivers
-nothing to the old leader until the reads are answered, so nobody tells it about its successor and it answers as a
+nothing to the old leader until the reads are answered, so no member tells it about its successor and it answers as a
 leader, which is asserted too. In odd rounds everything is delivered at once and the race is whatever it is.
 
 The readers are of two kinds: threads of Python that take a fence, and Redis clients, whose reads are answered by native
-threads beside the loop (`io_threads`); their sockets are what these threads see first when they go on.
+threads beside the loop (`io_threads`); their sockets are what these threads see first when they resume.
 
 The control runs the same rounds over a build without that comparison (see `unguarded.py`) and must find stale reads.
 """

@@ -61,7 +61,7 @@ def caught_up(cluster: Cluster, id: int) -> bool:
 
 
 def hand_over(cluster: Cluster, load: Load) -> None:
-    """Nothing is in the way: the target leads, in the next term, and nobody waits for long."""
+    """Nothing is in the way: the target leads, in the next term, and no client waits for long."""
     leader = cluster.leader()
     target = next(id for id in cluster.members if id != leader)
     wait_until("the target has caught up", lambda: caught_up(cluster, target), 20.0)
@@ -159,8 +159,8 @@ def race(cluster: Cluster, load: Load, source: random.Random) -> None:
 def test_transfers_around_a_partition_of_the_target(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str
 ) -> None:
-    """Fails when a leader reads from its lease after the order has left, obeys nobody and leads nowhere after a
-    hand-over that came to nothing, or is deposed by an order of a term that has passed.
+    """Fails when a leader reads from its lease after the order has left, neither follows nor leads after a failed
+    hand-over, or is deposed by an order of a term that has passed.
     """
     source = random.Random(seed)
     with Cluster(tmp_path, seed=seed, network=network, **SETTINGS) as cluster:

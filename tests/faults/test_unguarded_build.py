@@ -25,7 +25,7 @@ from tests.faults.unguarded import ROOT
     ids=" ".join,
 )
 def test_nothing_unguarded_is_installed_or_packaged(command: list[str], tmp_path: Path) -> None:
-    """Fails when the switch is accepted by anything that could end up on somebody's machine."""
+    """Fails when the switch is accepted by anything that could end up on a user's machine."""
     command = [str(tmp_path / part) if part in ("wheels", "build/lib-elsewhere") else part for part in command]
     refused = subprocess.run(
         [sys.executable, "setup.py", "--quiet", *command],

@@ -1,7 +1,7 @@
 """The build whose leases never expire: compiled once per state of the sources, below build/unguarded.
 
 `setup.py` refuses to package or to install such a build. It exists so that the test of the stopped leader can be seen
-to fail. Only the modules whose generated code looks at a lease word are compiled again; everything else is linked from
+to fail. Only the modules whose generated code reads a lease word are compiled again; everything else is linked from
 the tree.
 """
 

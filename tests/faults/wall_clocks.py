@@ -29,7 +29,7 @@ class WallClock:
         return {"LD_PRELOAD": libraries, "TENURE_FAULTS_WALL_CLOCK": str(self.file)}
 
     def set(self, offset_s: float) -> None:
-        """Be wrong by so many seconds from now on."""
+        """Be wrong by this many seconds from now on."""
         self.offset_s = offset_s
         with self.file.open("r+b", buffering=0) as stream:
             stream.write(struct.pack("=q", int(offset_s * 1e9)))

@@ -33,7 +33,7 @@ class Compiler:
 
 
 def find_compiler() -> Compiler:
-    """The first clang++ that has what it takes. Ends the program with what to install when there is none."""
+    """The first clang++ that has the needed runtime. If there is none, exits and says what to install."""
     named = os.environ.get("CLANGXX")
     for command in [named] if named else ["clang++", *(f"clang++-{version}" for version in VERSIONS)]:
         if shutil.which(command) is None:

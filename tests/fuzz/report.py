@@ -61,7 +61,7 @@ def read_log(target: str, text: str, status: int) -> Report:
 
 
 def finding_of(text: str, status: int) -> str | None:
-    """What a failed run has found, in one line; None for a run that ended well."""
+    """What a failed run has found, in one line; None for a successful run."""
     if status == 0:
         return None
     for pattern in (VIOLATION, RUNTIME, SUMMARY):
@@ -79,7 +79,7 @@ def excerpt(text: str, lines: int = 60) -> str:
 
 
 def as_command(content: bytes, path: Path) -> str:
-    """A line for a shell that makes the file anew on another machine, whose run left nothing but its output."""
+    """A line for a shell that recreates the file on another machine, whose run left nothing but its output."""
     packed = base64.b64encode(gzip.compress(content, mtime=0)).decode()
     folder, name = shlex.quote(str(path.parent)), shlex.quote(str(path))
     return f"mkdir -p {folder} && echo {packed} | base64 -d | gunzip > {name}"

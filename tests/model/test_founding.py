@@ -28,7 +28,7 @@ def test_without_a_rule_something_breaks(rule: str) -> None:
 
 
 def test_two_disks_lost_during_the_founding_are_one_too_many() -> None:
-    """What the documentation says: nobody founds again beside the survivor, so a person has to decide."""
+    """As documented: no second group is founded while the survivor has data, so an operator has to decide."""
     assert explore(disks=2).broken == "stuck"
 
 

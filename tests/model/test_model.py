@@ -32,7 +32,7 @@ def without(name: str) -> Result:
 
 
 def breaks(result: Result) -> set[str]:
-    """What the last state of a trace breaks, judged anew from what the trace tells."""
+    """What the last state of a trace breaks, checked again from the trace alone."""
     state = result.trace[-1][2]
     holders = [member for member in state["members"] if member["lease"] > 0]
     highest = max((entry[0] for entry in state["committed"]), default=0)

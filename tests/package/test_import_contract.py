@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import ast
-
 import pytest
 
+from circles import python_imports
 from compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name
 
-# Each may use those after it. `_bench` and `_dev` judge: nobody below knows of them.
+# Each may use those after it. `_bench` and `_dev` measure and test the others, which do not know of them.
 COMPILED_ORDER = (
     "_bench",
     "_dev",
@@ -32,7 +31,7 @@ def package_of(name: str) -> str:
 
 
 def upward(user: str, used: str) -> bool:
-    """Whether the package `used` stands above `user`, or is none of the compiled core's own business."""
+    """Whether the package `used` is above `user`, or is outside the compiled core."""
     if used not in COMPILED_ORDER:
         return used != "errors"  # the one Python module that the edge raises from
     return COMPILED_ORDER.index(used) < COMPILED_ORDER.index(user)
@@ -82,16 +81,6 @@ def test_the_contract_sees_an_arrow_that_points_up(tmp_path, line):
     source = tmp_path / "clock.pyx"
     source.write_text(f'"""A module."""\n\n{line}\nfrom tenure._core.lease cimport Lease\n')
     assert violations("_core", imported_names(source))
-
-
-def python_imports(path) -> set[str]:
-    found = set()
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import):
-            found.update(name.name for name in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.module:
-            found.update(f"{node.module}.{name.name}" for name in node.names)
-    return found
 
 
 def test_only_the_simulator_imports_development_code():

@@ -1,4 +1,4 @@
-"""Two workers share a run: what is marked `alone` meets nobody, ordinary tests meet, and the order is right."""
+"""Two workers share a run: tests marked `alone` run alone, ordinary tests overlap, and the order is right."""
 
 import os
 import subprocess

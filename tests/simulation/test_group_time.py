@@ -23,7 +23,7 @@ def test_wall_clocks_that_step_by_an_hour_move_nothing(began_ns: int) -> None:
 
 
 def outage(at_ns: int, down_ns: int, *, rebooted: bool) -> list[Fault]:
-    """All processes end at once; with a reboot their machines' clocks begin anew."""
+    """All processes end at once; with a reboot their machines' clocks start again."""
     reading = {"reading_ns": 5 * S} if rebooted else {}
     return [Fault(kind="crash", at_ns=at_ns, member=one, until_ns=at_ns + down_ns, **reading) for one in (1, 2, 3)]
 

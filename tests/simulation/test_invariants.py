@@ -85,7 +85,7 @@ def test_worlds_drawn_at_random_differ_and_are_the_same_again() -> None:
 
 
 def test_a_retry_without_a_session_takes_effect_twice() -> None:
-    """The checker looks: the same worlds, without the sessions that make retries harmless."""
+    """The checker notices faults: the same worlds, without the sessions that make retries harmless."""
     profile = dataclasses.replace(PROFILES["retries"], sessions=False)
     reports = [Simulation(seed, profile).run(operations=4_000) for seed in range(1, 6)]
     assert any(isinstance(found, StaleHistory) for report in reports for found in report.violations)

@@ -1,4 +1,4 @@
-"""`tenure check-history`: one exit code per verdict, and none of them by accident."""
+"""`tenure check-history`: one exit code per result, and none of them by accident."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The bound on liveness is judged in a calm, to which every world comes that does too much harm; it finds deadlocks."""
+"""Liveness is checked in a pause of the faults, which every world with too many reaches. It finds deadlocks."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tenure.sim.shrinking import shrink, signature
 from tenure.sim.simulation import InvariantViolation, Simulation
 
 NO_PROGRESS = "no operation ended well for too long"
-TOO_HARSH = 100  # its world crashes somebody so often, slow disks included, that hardly an election ends
-DEADLOCKED = 108  # two of three meet a stalled disk before anybody restarts them
+TOO_HARSH = 100  # its world crashes members so often, slow disks included, that hardly an election ends
+DEADLOCKED = 108  # two of three meet a stalled disk before any is restarted
 
 
 def test_a_world_that_is_too_harsh_is_left_alone_until_something_ends_well() -> None:
@@ -24,7 +24,7 @@ def test_a_world_that_is_too_harsh_is_left_alone_until_something_ends_well() -> 
 
 
 def test_without_the_calm_nothing_ends_well_there_for_minutes() -> None:
-    """Faults that go on for ever excuse everything: with no calm the bound is never judged."""
+    """Endless faults excuse everything: without a pause, the bound is never checked."""
     harsh = dataclasses.replace(random_profile(TOO_HARSH), calm_after_ns=0)
     simulation = Simulation(TOO_HARSH, harsh)
     before = simulation.run(until_ns=20 * S).counters["ok"]
@@ -44,7 +44,7 @@ def test_a_planted_deadlock_is_found_by_the_bound_and_by_nothing_else(planted: b
 
 @pytest.mark.parametrize(("down_ms", "found"), [(1_000_000, True), (40_000, False)])
 def test_a_majority_that_stays_down_is_found_and_one_that_returns_is_not(down_ms: int, found: bool) -> None:
-    """Scripted faults are judged alike: from the last of them on, after the same time without success."""
+    """Scripted faults are treated alike: from the last of them on, after the same time without success."""
     faults = [
         Fault(kind="crash", at_ns=5 * S, member=member, until_ns=5 * S + down_ms * MS, value=1) for member in (1, 2)
     ]

@@ -1,7 +1,7 @@
 """The real store and the real evaluator in simulated worlds: the leader decides, the others apply what came of it.
 
-Every write is a unit over strings, hashes, lists, sets, sorted sets and streams; every read looks at several of them.
-Members' states are compared at every index, and their snapshots byte by byte.
+Every write is an atomic write over strings, hashes, lists, sets, sorted sets and streams; every read reads several
+of them. Members' states are compared at every index, and their snapshots byte by byte.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 @pytest.mark.long
 def test_a_day_of_keys_that_end() -> None:
-    """Clients that ask seldom, keys that live for up to a minute, and clocks that differ: the members always agree."""
+    """Clients that ask seldom, keys with TTLs of up to a minute, and clocks that differ: the members always agree."""
     idle = dataclasses.replace(
         PROFILES["calm"],
         store=True,

@@ -9,7 +9,8 @@ Steady state is what the second third shows. In the last third no figure may be 
 
     max(last third) <= max(second third) * (1 + ALLOWED) + slack
 
-but for threads, of which the admin endpoint starts some for each request: there the least counts, which is what stays.
+except for threads, of which the admin endpoint starts some for each request: there the least counts, which is what
+stays.
 
 Memory climbs for a while, ever more slowly (`docs/design/0004-memory-in-the-long-run.md` says why): its slope in each
 quarter of the run is shown.

@@ -32,7 +32,7 @@ def signature(written: str) -> griffe.Module:
 
 
 def kinds(annotation: object) -> set[str]:
-    """What stands between the bars of `bytes | None`."""
+    """The alternatives of a union such as `bytes | None`."""
     return {kind.strip() for kind in str(annotation).split("|")}
 
 
@@ -65,7 +65,7 @@ def fewer_words(old: str, new: str) -> Iterator[str]:
 
 
 def stricter_arity(old: int, new: int) -> Iterator[str]:
-    """As Redis writes it: exactly so many words, or, below zero, at least so many."""
+    """As Redis writes it: the exact number of words or, if negative, the minimum."""
     if new > 0 or -new > abs(old):
         yield f"took {old} words, takes {new}"
 

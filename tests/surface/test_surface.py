@@ -1,4 +1,4 @@
-"""What a release offered is still there, and as free in what it takes: programs written against any release go on."""
+"""What a release offered is still there and accepts as much, so programs written for any release keep working."""
 
 import sys
 import tomllib

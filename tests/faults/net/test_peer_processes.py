@@ -105,7 +105,7 @@ def test_a_killed_process_is_reported_and_its_next_start_is_found(one: Endpoint,
         victim.end()
         pump_until(lambda: not one.statistics(2)["connected"], one)
         assert one.unreachable() == [2]
-        answered(one, 3, 10 + restart)  # nobody else notices
+        answered(one, 3, 10 + restart)  # the other peers do not notice
         victim.restart()
         answered(one, 2, 10 + restart)
         assert one.statistics(2)["reconnects"] == restart

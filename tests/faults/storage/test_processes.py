@@ -55,7 +55,7 @@ def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
         acknowledged = int(line)
         if acknowledged >= 80:
             break
-    time.sleep(1)  # it stands in the stalled sync by now
+    time.sleep(1)  # it is in the stalled sync by now
     acknowledged = max([acknowledged, *kill(child)])
     assert 80 <= acknowledged < 100
     assert recovered(folder) == acknowledged
@@ -75,7 +75,7 @@ def test_without_the_seam_the_kernel_keeps_what_a_killed_process_wrote(tmp_path)
     assert recovered(folder) == seen + 1
 
 
-@pytest.mark.alone  # how far the log may be ahead of what was told of it depends on who gets a processor
+@pytest.mark.alone  # how far the log is ahead of its acknowledgements depends on scheduling
 def test_killed_at_random_moments_again_and_again(tmp_path):
     folder = tmp_path / "host"
     acknowledged = 0

@@ -1,4 +1,4 @@
-"""What the admin page asks its member, and who gets an answer."""
+"""The requests that the admin page makes to its member, and which of them are answered."""
 
 from __future__ import annotations
 

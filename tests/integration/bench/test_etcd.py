@@ -1,4 +1,4 @@
-"""The peer beside us: what etcd is asked for arrives, and what is not there is named."""
+"""The comparison with etcd: its requests arrive, and a missing program is named."""
 
 from __future__ import annotations
 

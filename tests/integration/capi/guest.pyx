@@ -1,5 +1,5 @@
 # distutils: language = c++
-"""A compiled server of somebody else: it takes a fence from a Python object and asks it without the GIL."""
+"""A third-party compiled server: it takes a fence from a Python object and checks it without the GIL."""
 
 from libc.stdint cimport int64_t
 cimport tenure.capi as capi

@@ -1,4 +1,4 @@
-"""A small Cython package of somebody else's is compiled against tenure and asks a fence without the GIL."""
+"""A small third-party Cython package is compiled against tenure and checks a fence without the GIL."""
 
 from __future__ import annotations
 

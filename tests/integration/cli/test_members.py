@@ -137,7 +137,7 @@ def test_a_host_joins_with_one_command_and_votes(hosts):
     hosts.whole()
     assert len(hosts.hashes()) == 1
 
-    # It is a member like any other: it leads, and goes on when two of the others are gone.
+    # It is a member like any other: it leads, and continues when two of the others are gone.
     assert hosts.command("transfer-leader", "4") == {"leader": 4}
     hosts.command("members", "remove", "3")
     hosts.stop(3)

@@ -1,4 +1,4 @@
-"""Three members as pods of a StatefulSet live: a name for good, an address for a while, no name before the pod is."""
+"""Three members that behave like a StatefulSet's pods: fixed names, changing addresses, no name before its pod."""
 
 from __future__ import annotations
 

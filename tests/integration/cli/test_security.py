@@ -1,4 +1,4 @@
-"""A cluster as it stands between machines: secret, certificates, password and token, all by files."""
+"""A cluster as it is set up between machines: secret, certificates, password and token, all in files."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def private(path, text: str):
 
 
 def cluster_file(folder):
-    """Three members that listen for everybody."""
+    """Three members that listen on all addresses."""
     authority = Authority(folder / "authority")
     own = authority.issue()
     assert tenure("secret", str(folder / "cluster.secret")).returncode == 0

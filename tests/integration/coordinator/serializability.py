@@ -1,8 +1,8 @@
-"""Judges histories of transactions: could they have happened one after another, in an order that agrees with the clock?
+"""Checks histories of transactions: could they have happened one after another, in an order that agrees with the clock?
 
 Every transaction appends its number to the lists of some keys, so a list tells the order of its writers, and what was
-read of it tells after whom and before whom the reader came (as in Kingsbury and Alvaro, "Elle", 2020). The history is
-strictly serializable if and only if nobody comes before himself.
+read of it tells between which writers the reader came (as in Kingsbury and Alvaro, "Elle", 2020). The history is
+strictly serializable if and only if no transaction comes before itself.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Transaction:
 
     number: int
     began: float = 0.0
-    ended: float = math.inf  # nobody knows when, or whether, it was carried out
+    ended: float = math.inf  # it is unknown when, or whether, it was executed
     reads: dict[Key, tuple[int, ...]] = field(default_factory=dict)
     appends: set[Key] = field(default_factory=set)
 
@@ -64,7 +64,7 @@ def judge(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str 
 
 
 def add_clock(history: list[Transaction], comes) -> None:
-    """Who ended before another began came before him: by way of the ends, in their order."""
+    """A transaction that ended before another began precedes it. The edges go through the ends, in their order."""
     ends = sorted((one for one in history if one.ended < math.inf), key=lambda one: one.ended)
     for one in ends:
         comes(one.number, ("end", one.number))
@@ -80,7 +80,7 @@ def add_clock(history: list[Transaction], comes) -> None:
 
 
 def cycle(after: dict[object, set[object]]) -> str | None:
-    """Somebody who comes before himself, and by way of whom."""
+    """A cycle of transactions, each of which precedes the next."""
     before: dict[object, int] = {}
     for many in after.values():
         for one in many:
@@ -95,7 +95,7 @@ def cycle(after: dict[object, set[object]]) -> str | None:
     if not after:
         return None
     path, at = [], next(iter(after))
-    while at not in path:  # everybody who is left has somebody after him who is left, or leads into a cycle
+    while at not in path:  # every remaining transaction has a remaining successor, or leads into a cycle
         path.append(at)
         at = next((one for one in after.get(at, ()) if one in after), None) or path[0]
     return "one after another: " + " -> ".join(str(one) for one in [*path[path.index(at) :], at])

@@ -183,7 +183,7 @@ def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_s
     with without_leader() as address, tenure.connect(address, timeout=0.5) as kv:
         with pytest.raises(OutcomeUnknown):
             kv.increment("n")
-        with pytest.raises(Timeout):  # nobody was lost with this one
+        with pytest.raises(Timeout):  # no client was lost with this one
             kv.increment("n")
 
 
@@ -205,7 +205,7 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypa
 
 
 def test_a_copy_of_a_client_never_gets_the_answers_of_the_other(cluster, kv):
-    """As after a machine was cloned, which no process notices: both go on in the same session."""
+    """As after a machine was cloned, which no process notices: both continue in the same session."""
     with tenure.connect(addresses(cluster)) as copy:
         copy._remote._own.get().session = Session()
         copy._remote._own.get().session._id = kv._remote._own.get().session._id

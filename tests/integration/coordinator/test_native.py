@@ -242,13 +242,13 @@ def test_a_key_ends_in_time_for_everybody_and_is_removed(cluster):
             assert time.monotonic() - began < 2
             assert leader.kv.get_many([b"short", b"nothing"])[1] is None
         assert time.monotonic() - began > 0.19
-        # Once somebody has seen it gone, nobody sees it again.
+        # Once a client has seen it gone, no client sees it again.
         assert not leader.kv.exists(b"short")
         assert follower.kv.get(b"short", timeout=10) is None
         assert follower.kv.ttl(b"short", timeout=10) is None
         assert leader.kv.set_if_absent(b"short", b"w", px=1)
     deadline = time.monotonic() + 10
-    while len(leader.kv) > size:  # nobody asks for it any more
+    while len(leader.kv) > size:  # no client reads it any more
         assert time.monotonic() < deadline
         time.sleep(0.01)
 
@@ -311,7 +311,7 @@ def test_the_view_for_asyncio_has_every_call(cluster):
 
 
 def test_a_command_that_comes_before_a_new_leader_knows_what_it_inherits_waits_for_it(cluster):
-    """Nobody is refused, and nothing is given a time of before."""
+    """No client is refused, and nothing gets an earlier time."""
     old = cluster.leader()
     target = cluster.followers()[0]
     old.kv.set(b"moving", b"0")

@@ -1,4 +1,4 @@
-"""Transactions, snapshots and listings over three real members, from the leader and from those who follow."""
+"""Transactions, snapshots and listings over three real members, from the leader and from followers."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def test_watchers_on_all_members_see_the_same_changes(cluster):
 
 
 def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart(cluster):
-    """The watcher goes on at another member whenever his own ends."""
+    """The watcher resumes at another member whenever its own stops."""
     count = 400
     watched, over = [], threading.Event()
 
@@ -198,7 +198,7 @@ def test_locks_for_asyncio(cluster):
             assert term.token
             waiting = asyncio.create_task(store.elected("indexer").__aenter__())
             await asyncio.sleep(0.05)
-            waiting.cancel()  # who has gone is not in the way of others
+            waiting.cancel()  # a client that is gone does not block others
             await asyncio.gather(*(work(number) for number in range(20)))
         async with store.elected("indexer", timeout=10):
             pass

@@ -166,7 +166,7 @@ def said(folder: Path, members: Iterable[str]) -> str:
 
 
 def check(names: Names, example, scheme: str) -> None:
-    # like the probes of a cluster of containers, which look at no name in a certificate
+    # like the probes of a cluster of containers, which do not check the name in a certificate
     anybody = ssl._create_unverified_context()
 
     def answers(address: str, path: str) -> dict[str, Any] | None:

@@ -1,4 +1,4 @@
-"""The steps of `deploy/Dockerfile`, without Docker: every path of the image stands in a folder of the test instead."""
+"""The steps of `deploy/Dockerfile`, without Docker: every path of the image is in a folder of the test instead."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.uninstrumented, p
 
 
 def steps() -> list[tuple[str, str]]:
-    """Each instruction with its arguments; lines that go on are joined."""
+    """Each instruction with its arguments; continued lines are joined."""
     text = (ROOT / "deploy" / "Dockerfile").read_text().replace("\\\n", " ")
     lines = [line.split(maxsplit=1) for line in text.splitlines() if line and not line.startswith("#")]
     return [(instruction, rest) for instruction, rest in lines]

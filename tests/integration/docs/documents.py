@@ -10,7 +10,7 @@ from tests.ports import free_addresses
 
 ROOT = Path(__file__).parents[3]
 RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its documents; see `record_examples.py`
-FORMER = ["docs/guide.md", "docs/coordination.md"]  # pages of releases, whose examples stand in others now
+FORMER = ["docs/guide.md", "docs/coordination.md"]  # pages of releases, whose examples are in other pages now
 RELEASES = ROOT / "tests" / "releases.txt"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)  # no language: nothing to run
 PORT = re.compile(r"\b71\d\d\b")

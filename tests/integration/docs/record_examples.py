@@ -1,4 +1,4 @@
-"""Keeps the examples of a release's documents, which `test_guide.py` goes on running. In a checkout with its history:
+"""Keeps the examples of a release's documents, which `test_guide.py` keeps running. In a checkout with its history:
 
 python tests/integration/docs/record_examples.py COMMIT
 """

@@ -229,7 +229,7 @@ TABLES: dict[str, Callable[[], str]] = {
 
 
 def page(name: str) -> str:
-    """A page as it should stand."""
+    """The expected text of a page."""
     before, mark, rest = (ROOT / name).read_text(encoding="utf-8").partition(MARK)
     assert mark, f"{name} does not say where its table begins: {MARK}"
     _, end, after = rest.partition(END)

@@ -67,7 +67,8 @@ def place(tmp_path):
     """A directory to work in, and an environment in which `tenure` is a command."""
     command = tmp_path / "bin" / "tenure"
     command.parent.mkdir()
-    preload = os.environ.get("LD_PRELOAD", "")  # bash and curl do not stand a sanitizer's library: tenure alone gets it
+    # Bash and curl cannot run with a sanitizer's library, so only tenure gets it.
+    preload = os.environ.get("LD_PRELOAD", "")
     command.write_text(f'#!/bin/sh\nexec env LD_PRELOAD="{preload}" "{sys.executable}" -m tenure.cli "$@"\n')
     command.chmod(0o755)
     work = tmp_path / "work"
@@ -165,7 +166,7 @@ def test_console_examples(document, place):
         assert "\nblue\n" in output
         assert "\nlarge\n" in output
     if document == "docs/operations.md":
-        # after a lost disk, after every member was restarted, in the new cluster, and on who joined it
+        # after a lost disk, after every member was restarted, in the new cluster, and on the member that joined it
         assert output.count("\ngreen\n") == 4
         assert json.loads((work / "shop-4.ready").read_text())["member"] == 4
         assert json.loads((work / "shop-5.ready").read_text())["member"] == 5

@@ -1,4 +1,4 @@
-"""`docs/recipes.md`: each recipe as it stands there, by the servers, workers and kernels that it is for.
+"""`docs/recipes.md`: each recipe as it is written there, by the servers, workers and kernels that it is for.
 
 Recipes of releases are used, too, where they were others.
 """
@@ -180,7 +180,7 @@ def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
         for place, command in enumerate(cooked.commands):
             time.sleep(0.5)
             rotation.remove(ports[place])
-            time.sleep(0.5)  # for who has chosen it and not connected yet
+            time.sleep(0.5)  # for a process that has chosen it and not connected yet
             running[place].terminate()
             assert running[place].wait(30) in (0, -signal.SIGTERM), cooked.logs()
             cooked.start(command)

@@ -56,7 +56,7 @@ class Members:
         )
 
     def leader(self) -> int:
-        """Who leads, once one does."""
+        """The leader, once there is one."""
 
         def leads() -> int:
             return next((id for id in IDS if self.runs(id) and self.served[id].status()["state"] == "leader"), 0)

@@ -1,4 +1,4 @@
-"""As much of S3 as Terraform needs to keep a state beside its lock: objects that are written, read and listed."""
+"""As much of S3 as Terraform needs to keep a state along with its lock: objects that are written, read and listed."""
 
 import threading
 from contextlib import contextmanager

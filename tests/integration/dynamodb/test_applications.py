@@ -60,7 +60,7 @@ def test_the_aws_command_line(server):
 
 @pytest.mark.timeout(120)
 def test_the_lock_of_terraforms_state(resource, server, tmp_path):
-    """Terraform creates the lock, looks after the digest of its state, and is kept out by another's lock."""
+    """Terraform creates the lock, maintains the digest of its state, and is kept out by another's lock."""
     terraform = program("terraform")
     table = resource.create_table(
         TableName="terraform",

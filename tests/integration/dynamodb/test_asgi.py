@@ -1,4 +1,4 @@
-"""The protocol inside somebody else's server."""
+"""The protocol inside the user's own server."""
 
 import asyncio
 import contextlib

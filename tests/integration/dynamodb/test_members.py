@@ -244,7 +244,7 @@ class Teller(Client):
                     "ConditionalCheckFailed",
                     "None",
                     "None",
-                ]  # never the receipt: that was somebody's repetition
+                ]  # never the receipt: that belongs to another client's retry
                 return
             except (ClientError, BotoCoreError):
                 continue

@@ -24,7 +24,7 @@ def eventually(condition, seconds: float = 20.0):
 
 
 def move(cluster, id: int) -> None:
-    """Start a member, which was closed, at a new address. Nobody else is told, and it knows only its own."""
+    """Start a member, which was closed, at a new address. No other member is told, and it knows only its own."""
     fresh = free_addresses([id])
     before, cluster.members = cluster.members, cluster.members | fresh
     try:
@@ -57,7 +57,7 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(three):
         place = f"127.0.0.1:{three.engines[id].port}"
         eventually(lambda: rosters.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
     three.leader(among=[1, 2]).propose(b"a=1")
-    three.start(3)  # at its old address, and with everybody else's old ones
+    three.start(3)  # at its old address, and with the old addresses of all others
     eventually(lambda: all_connected(three))
     eventually(lambda: three.machines[3].values.get(b"a") == b"1")
 

@@ -1,4 +1,4 @@
-"""Requests that came together and take long together: the leader goes on leading between them."""
+"""Requests that came together and take long together: the leader keeps leading between them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .cluster import FAST
 
 
 def test_a_burst_of_costly_requests_costs_no_leadership(clusters):
-    """Fails when all of them are evaluated in one pass: nobody hears from the leader meanwhile."""
+    """Fails when all of them are evaluated in one pass: no member hears from the leader meanwhile."""
     cluster = clusters(3, machine=KeyValueMachine)
     leader = cluster.leader()
     leader.propose(encode((b"SETBIT", b"bits", b"%d" % (2**27 - 1), b"1")), timeout=20)

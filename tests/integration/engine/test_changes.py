@@ -1,4 +1,4 @@
-"""Groups that change while they run: who joins, who leaves, what a restart remembers."""
+"""Groups that change while they run: members join and leave, and a restart remembers it."""
 
 from __future__ import annotations
 
@@ -204,7 +204,7 @@ def test_a_learner_that_jumped_over_the_changes_finds_everybody(grow):
 
 
 def test_a_member_whose_every_acquaintance_was_replaced_finds_the_group_again(grow):
-    """While it was away, the two that it knew made room for two of whom it has never heard; they dial it."""
+    """While it was away, the two that it knew made room for two that it has never heard of; they dial it."""
     cluster = grow(3, machine=KeyValueMachine)
     write(cluster, 10)
     same_everywhere(cluster)
@@ -278,7 +278,7 @@ def test_a_snapshot_on_demand(grow):
 
 
 def test_two_operators_who_add_one_id_at_once(grow):
-    """The second one looks at the group before the first one's change is made, and proposes after it."""
+    """The second one reads the group before the first one's change is made, and proposes after it."""
     cluster = grow(1)
     engine = cluster.engines[1]
     here, there = free_addresses([4])[4], free_addresses([5])[5]
@@ -320,7 +320,7 @@ def test_a_removal_in_between_does_not_let_an_id_come_back(grow):
 
 
 def test_a_full_book_of_addresses_takes_nobody_more(tmp_path):
-    """Nobody could be told where the member is: it would count and never be reached."""
+    """No peer could be told the member's address: it would count towards the quorum and never be reached."""
     nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), "127.0.0.1:1")
     with NativeEngine(
         Dictionary(),

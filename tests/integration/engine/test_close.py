@@ -314,7 +314,7 @@ def test_a_signal_while_closing_is_obeyed_at_once(tmp_path):
         os._exit(0)
         """,
         APPLY_S="20",
-        # it ends in the middle of the end: of threads that nobody has joined by then there is nothing to say
+        # it exits in the middle of a shutdown, so threads that are not joined by then prove nothing
         TSAN_OPTIONS=f"{os.environ.get('TSAN_OPTIONS', '')} report_thread_leaks=0",
     )
     assert finish(process, silent=False).split() == ["interrupted", "True"]
@@ -469,7 +469,7 @@ def test_a_killed_process_leaves_what_it_acknowledged(tmp_path):
 @pytest.mark.figures
 @pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="its allocator has room of its own")
 def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(tmp_path):
-    """Else it would go on leading, with a lease, and never apply anything again."""
+    """Otherwise it would keep leading, with a lease, and never apply anything again."""
     process = start_process(
         tmp_path,
         """

@@ -1,4 +1,4 @@
-"""Under load requests wait for company in the log: few entries for many, and nobody waits for ever."""
+"""Under load, requests are batched: many share few log entries, and none waits for ever."""
 
 from __future__ import annotations
 

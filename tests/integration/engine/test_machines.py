@@ -258,7 +258,7 @@ def test_a_follower_that_raises_alone_stops_and_names_the_command(clusters):
 
 
 def test_new_code_that_cannot_apply_an_old_command_erases_nothing(clusters):
-    """All members get it at once: nobody is left who knows better, but for the log."""
+    """All members get it at once, so only the log knows better."""
 
     class Newer(Ledger):
         on_add = Ledger.on_break

@@ -261,7 +261,7 @@ FAR_NS = 3600 * 10**9
 
 
 def standing_lease(engine):
-    """A lease registered with a leader, that stands for an hour; and what takes it back."""
+    """A lease of an hour that is registered with a leader, and the function that unregisters it."""
     lease = Lease()
     take_back = engine.register_leader_loss_callback(lease)
     assert lease.extend(now_ns() + FAR_NS, lease.generation)

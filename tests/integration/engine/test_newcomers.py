@@ -1,4 +1,4 @@
-"""Who is to join is asked who it is: a host with a group of its own would lose it, or stop."""
+"""A joining host is asked for its identity: one with a group of its own would lose that group, or stop."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HOST = 2
 
 @pytest.fixture
 def host(tmp_path: Path) -> Iterator[Callable[..., NativeEngine]]:
-    """Opens a member beside the group; by default one with a group of its own."""
+    """Opens a member outside the group; by default one with a group of its own."""
     with contextlib.ExitStack() as stack:
 
         def opened(

@@ -28,7 +28,7 @@ def open_alone(directory, address, *, machine=KeyValueMachine, config=FAST):
 
 
 def test_the_directory_stays_the_one_it_was_when_the_working_directory_changes(tmp_path, monkeypatch):
-    """Also when there is one of the same name: the log would go on there, and not be found at the next start."""
+    """Also when there is one of the same name: the log would continue there, and not be found at the next start."""
     (tmp_path / "here").mkdir()
     (tmp_path / "there" / "member").mkdir(parents=True)
     config = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=1 << 21, snapshot_every=0)
@@ -82,7 +82,7 @@ class CtrlC:
         if frame.f_code.co_filename != native.__file__ or frame.f_code.co_name not in ("__init__", "_set_up"):
             return None
         line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
-        # between the end of a `with` block and its exit the interpreter looks for no signal
+        # between the end of a `with` block and its exit the interpreter checks for no signal
         if event == "line" and not line.startswith("with "):
             self.left -= 1
             if self.left == 0:

@@ -182,7 +182,7 @@ def half_received(cluster, part=0.5):
 
 
 def test_what_was_received_survives_a_restart_of_the_receiver(linked):
-    """It goes on where it was, though the leader has a later snapshot by then."""
+    """It resumes where it was, although the leader has a later snapshot by then."""
     cluster = linked()
     leader, _ = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
     cluster.link.bytes_per_s = 4 << 20

@@ -30,7 +30,7 @@ def entries(folder):
 
 @pytest.mark.parametrize("trial_s", [0.5, 3600.0])
 def test_a_new_kind_of_change_is_written_when_all_have_known_it_for_long_enough(clusters, trial_s):
-    """Fails when it is never written, or while somebody may still go back to the former version."""
+    """Fails when it is never written, or while a member may still go back to the former version."""
     made = clusters(3, machine=KeyValueMachine, config=dataclasses.replace(FAST, upgrade_trial_s=trial_s))
     leader = made.leader()
     leader.propose(TWO_FIELDS, timeout=10)
@@ -44,7 +44,7 @@ def test_a_new_kind_of_change_is_written_when_all_have_known_it_for_long_enough(
 
 
 def test_a_log_of_a_newer_version_stops_the_member_and_is_left_whole(clusters, caplog):
-    """Fails when a change that nobody here understands is passed over, or is told as want of memory."""
+    """Fails when an unknown change is skipped, or is reported as lack of memory."""
     made = clusters(1, machine=KeyValueMachine)
     made.leader().propose(TWO_FIELDS, timeout=10)
     made.close()

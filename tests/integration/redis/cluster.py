@@ -75,7 +75,7 @@ class Cluster:
 
     def __init__(self, directory: Path, count: int, options: dict[str, Any], network: Network | None = None) -> None:
         self.directory = directory
-        # members that told each other where they are would find each other beside the proxies
+        # members that announced their addresses would connect directly, bypassing the proxies
         self.options = options | ({"tells_address": False} if network is not None else {})
         self.network = network
         self.addresses = {id: (b"127.0.0.1", free_port()) for id in range(1, count + 1)}

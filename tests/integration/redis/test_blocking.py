@@ -45,7 +45,7 @@ def closing() -> Iterator[ExitStack]:
 
 
 def is_waiting(cluster: Cluster, count: int = 1) -> None:
-    """Until the leader has so many that wait."""
+    """Wait until the leader has this many blocked requests."""
     wait_until(lambda: cluster.leader().core.gauges()["waiting"] == count)
 
 
@@ -182,7 +182,7 @@ def test_every_element_is_delivered_once_while_leaders_move(trio: Cluster) -> No
 
 
 def test_nothing_is_kept_for_the_sake_of_one_who_waits(shared: Cluster) -> None:
-    """Answers are kept until nobody can ask for them again, and one who waits for hours holds only his own."""
+    """Answers are kept until no client can ask for them again. A client that blocks for hours holds only its own."""
     port = shared.follower().port
     with Wire(port) as idle, Wire(port) as worker, redis.Redis(port=shared.leader().port) as leader:
         idle.send(encode("BLPOP", "idle", "0"))

@@ -36,7 +36,7 @@ numbers = st.sampled_from(
     ]
 )
 values = st.one_of(numbers, st.binary(max_size=20), st.sampled_from([b"x" * 1000]))
-# Lives that cannot end while a test runs, instants long past, and what is no life at all.
+# TTLs that cannot expire during a test, instants long past, and values that are no valid TTL.
 lives = st.sampled_from(
     [
         b"1000",
@@ -122,7 +122,7 @@ commands = st.one_of(
 
 
 def comparable(request: list[bytes], reply: object) -> object:
-    """Clocks differ by what a test takes; the instants that come of a life do too."""
+    """Clocks differ by the duration of a test, and so do the expiry times that TTLs give."""
     name = request[0].upper() if request else b""
     if name in (b"TTL", b"EXPIRETIME") and isinstance(reply, int) and reply > 0:
         return round(reply, -1)

@@ -248,7 +248,7 @@ def test_a_client_that_does_not_read_is_not_read(tmp_path: Path, io_threads: int
             sender = threading.Thread(target=slow.send, args=(encode("GET", "v") * count,))
             sender.start()
             time.sleep(0.5)
-            # Neither all of it was executed, nor does anybody else wait.
+            # It was not executed completely, and no other client waits.
             assert member.counts()["commands"] < count
             assert other.call("GET", "v") == b"x" * 50_000
             line = bytes(other.call("CLIENT", "LIST"))
@@ -419,11 +419,11 @@ def test_keys_end_in_time_and_stay_ended_everywhere(trio: Cluster, where: str) -
             while first.call("GET", f"e{i}") is not None:
                 assert time.monotonic() - began < 5
             assert time.monotonic() - began > 0.14
-            # Once somebody has seen it gone, nobody sees it again.
+            # Once a client has seen it gone, no client sees it again.
             assert second.call("GET", f"e{i}") is None
             assert second.call("EXISTS", f"e{i}") == 0
             assert first.call("TTL", f"e{i}") == -2
-        # Nobody asks for these any more: they are removed all the same.
+        # No client reads these any more, but they are removed anyway.
         wait_until(lambda: first.call("DBSIZE") == 0)
 
 
@@ -439,7 +439,7 @@ def test_what_nobody_asks_for_any_more_is_removed_as_fast_as_it_comes(one: Membe
 @pytest.mark.figures
 @pytest.mark.timeout(120)
 def test_commands_that_take_long_do_not_take_the_loop_for_long(tmp_path: Path, io_threads: int) -> None:
-    """Each hashes a large value again. Between two of them everybody else has a turn."""
+    """Each hashes a large value again. Between two of them all other clients have a turn."""
     patience = {"redis_time_limit_ns": 60_000_000_000}
     with cluster(tmp_path, 1, redis_io_threads=io_threads, **patience) as made, Wire(made.leader().port) as wire:
         one = made.leader()

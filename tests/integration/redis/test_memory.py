@@ -1,7 +1,7 @@
 """What the members hold on to does not grow with what was done: the allocator tells in seconds what hours would.
 
 `mallinfo2` says how much is in use. It swings with the entries in memory and with whatever is under way, so the least
-value of a window counts: that is what nobody gave back in all that time. Tables and buffers that reach their size make
+value of a window counts: that is what was never freed in all that time. Tables and buffers that reach their size make
 a step in one window or another; what leaks is more in each, and never will a few in a row be equal. The allocator's
 caches for threads, which count as in use while they fill, are switched off: so this runs in a process of its own.
 """
@@ -86,7 +86,7 @@ LOADS: dict[str, Callable[..., Iterator[None]]] = {"writes": writes, "ends": end
 
 
 def smallest_growth(windows: list[int]) -> int:
-    """Over so many windows in a row."""
+    """Over this many consecutive windows."""
     return min(
         (later - earlier for earlier, later in zip(windows, windows[IN_A_ROW:], strict=False)), default=ALLOWED_BYTES
     )

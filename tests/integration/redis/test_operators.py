@@ -22,7 +22,7 @@ LINE = re.compile(rb'^\d{10}\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] (".*")$')
 
 
 def watched(port: int) -> list[tuple[bytes, bytes]]:
-    """The database and the words of what a server shows to who monitors."""
+    """The database and the words of a line that a server shows to monitors."""
     with Wire(port) as watcher, Wire(port) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         for request in (
@@ -45,7 +45,7 @@ def test_who_monitors_sees_what_others_ask_for(tmp_path: Path, redis_server: int
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         port = made.leader().port
         assert watched(port) == watched(redis_server)
-        with Wire(port) as client:  # nobody watches any more, and nobody is kept
+        with Wire(port) as client:  # no client monitors any more, and none is kept
             assert client.call("PING") == Status(b"PONG")
 
 

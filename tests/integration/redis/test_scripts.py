@@ -60,7 +60,7 @@ def client(request: pytest.FixtureRequest, shared: Cluster) -> Iterator[redis.Re
 
 @pytest.fixture
 def soon_busy() -> Iterator[None]:
-    """Nobody in a test waits for a second until it is told that a script runs, and none ends before it is told to."""
+    """No test waits a second to be told that a script is running, and no script ends before it is told to."""
     limit_scripts(60000, 50)
     yield
     limit_scripts(4000, 1000)

@@ -1,4 +1,4 @@
-"""What INFO and CLIENT INFO report, beside redis-server."""
+"""What INFO and CLIENT INFO report, compared with redis-server."""
 
 from __future__ import annotations
 

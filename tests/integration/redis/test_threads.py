@@ -1,4 +1,4 @@
-"""Threads that serve clients beside the loop: what is theirs, what they share, how they end."""
+"""I/O threads that serve clients: what they own, what they share with the loop, and how they stop."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""MULTI, EXEC, DISCARD and WATCH, and 16 databases: on the leader and on a follower, beside redis-server."""
+"""MULTI, EXEC, DISCARD and WATCH, and 16 databases: on the leader and on a follower, against redis-server."""
 
 from __future__ import annotations
 

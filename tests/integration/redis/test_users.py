@@ -1,4 +1,4 @@
-"""Users and their rights (ACL): the group's own, the same at every member, judged as a real server judges."""
+"""Users and their rights (ACL): the group's own, the same at every member, checked as a real server checks them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A client that shows replies as they stand on the wire: `Error` for errors, `Status` for simple strings."""
+"""A client that shows replies as they are on the wire: `Error` for errors, `Status` for simple strings."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def test_the_upgrade_page_names_each_line():
 
 
 def address() -> str:
-    """One of this machine, which nobody listens on now."""
+    """A free port of this machine."""
     return f"127.0.0.1:{free_port()}"
 
 

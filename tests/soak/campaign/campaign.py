@@ -7,11 +7,11 @@ while the wall clocks of single members step forwards and backwards by seconds t
   callers that give up;
 - others send pipelines over the port of the Redis clients;
 - workers that were forked after `tenure.connect` want the same keys and locks (`workers.py`);
-- keys are given TTLs, and are looked for until they are gone.
+- keys are given TTLs, and are read until they are gone.
 
 At the end there must be one order of all operations that explains every answer, with nothing lost, nothing twice and
-nothing refused that happened; no lock had two holders, nor stood empty while clients waited for it; keys lived for as
-long as they should; and the members' states are equal. A search that finds no answer in time is a failure too.
+nothing refused that happened; no lock had two holders, nor stood empty while clients waited for it; keys expired when
+they should; and the members' states are equal. A search that finds no answer in time is a failure too.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class Campaign:
             self.trouble.append(error)
 
     def let_keys_end(self, source: random.Random) -> None:
-        """Give a key a TTL, and look for it until it must be gone."""
+        """Give a key a TTL, and read it until it must be gone."""
         number = 0
         while not self.over.is_set():
             number += 1
@@ -133,7 +133,7 @@ class Campaign:
         return RuntimeError(reply) if isinstance(reply, Error) else reply
 
     def hold_in_members(self, source: random.Random) -> None:
-        """Hold a lock in a member's process, which may stand still or die with it."""
+        """Hold a lock in a member's process, which may be paused or die with it."""
         while not self.over.is_set():
             member = source.choice(self.cluster.members)
             seconds = source.choice(HOLD_S)
@@ -169,7 +169,7 @@ class Campaign:
     def stop(self) -> None:
         leader = self.cluster.leader()
         self.cluster.stop(leader)
-        if self.source.random() < 0.8:  # else it may be back before anybody has missed it
+        if self.source.random() < 0.8:  # otherwise it may be back before any member has missed it
             self.cluster.leader(among=tuple(id for id in self.cluster.members if id != leader))
         time.sleep(self.source.uniform(0.2, 1.5))
         self.cluster.resume(leader)
@@ -244,7 +244,7 @@ class Campaign:
         return self.result
 
     def judge(self, calm_from_ns: int, calm_to_ns: int) -> None:
-        """Look at everything; what is wrong goes into the result."""
+        """Check everything, and add each fault to the result."""
         operations = self.result.operations
         operations["in members"] = len(self.book.operations)
         for path in sorted(self.folder.glob("workers-*.jsonl")):
@@ -285,7 +285,7 @@ class Campaign:
 
 
 def run(folder: Path, *, operations: int, seconds: float, seed: int) -> Result:
-    """Until there were so many operations, or for so long."""
+    """Run for this many operations, or for this long."""
     with Cluster(folder, seed=seed, wall_clocks=True, lifetime_s=int(seconds) + 120) as cluster:
         cluster.leader()
         return Campaign(folder, cluster, operations=operations, seconds=seconds, seed=seed).run()

@@ -1,4 +1,4 @@
-"""Who held a lock, and for how long keys lived: what clients saw, and what is wrong with it.
+"""Checks a lock's holders, and when keys expired: what clients saw, and what is wrong with it.
 
 All clocks here are the one of the machine that no test sets (`time.monotonic_ns`). The group may count time by another
 machine's clock, whose rate may differ by an eighth: what should last d lasts from 7/9 d to 9/7 d.
@@ -36,7 +36,7 @@ class Life:
 
 
 def judge_holdings(holdings: list[Holding]) -> str | None:
-    """What is wrong with who held the locks; None: nothing."""
+    """The fault in the history of the locks' holders, or None."""
     for lock in sorted({one.lock for one in holdings}):
         longest: Holding | None = None
         for one in sorted(one for one in holdings if one.lock == lock):
@@ -50,7 +50,7 @@ def judge_holdings(holdings: list[Holding]) -> str | None:
 
 
 def longest_idle_s(holdings: list[Holding], lock: str, begin_ns: int, end_ns: int) -> float:
-    """For how long nobody had the lock between two instants, although there were always clients that wanted it."""
+    """How long the lock was free between two instants, although clients wanted it all the time."""
     within = sorted(one for one in holdings if one.lock == lock and one.held_ns >= begin_ns and one.took_ns <= end_ns)
     edges = [(begin_ns, begin_ns), *((one.took_ns, one.held_ns) for one in within), (end_ns, end_ns)]
     return max(later[0] - earlier[1] for earlier, later in pairwise(edges)) / 1e9

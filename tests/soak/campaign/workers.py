@@ -209,7 +209,7 @@ def main() -> int:
                 os._exit(1)
             os._exit(0)
         children.append(child)
-    work(store, folder, count, seed, in_asyncio=False)  # the parent goes on as well
+    work(store, folder, count, seed, in_asyncio=False)  # the parent continues as well
     return int(sum(os.waitpid(child, 0)[1] for child in children) != 0)
 
 

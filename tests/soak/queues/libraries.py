@@ -1,4 +1,4 @@
-"""The libraries, each with a worker and with who adds jobs, in processes of their own."""
+"""The libraries, each with a worker and a producer of jobs, in separate processes."""
 
 from __future__ import annotations
 

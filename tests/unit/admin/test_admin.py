@@ -1,4 +1,4 @@
-"""The admin endpoint: what it says, to whom, and what it does with clients that misbehave."""
+"""The admin endpoint: what it reports, to which clients, and how it treats clients that misbehave."""
 
 from __future__ import annotations
 

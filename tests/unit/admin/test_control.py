@@ -1,4 +1,4 @@
-"""The admin endpoint's operations: what they answer, whom they refuse, and how a client finds the leader."""
+"""The admin endpoint's operations: what they answer, which clients they refuse, and how a client finds the leader."""
 
 from __future__ import annotations
 

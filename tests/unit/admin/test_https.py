@@ -1,4 +1,4 @@
-"""The admin endpoint with a certificate: who trusts its authority is served, others are told why not."""
+"""The admin endpoint with a certificate: a client that trusts its authority is served, others are told why not."""
 
 from __future__ import annotations
 

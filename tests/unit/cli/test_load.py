@@ -1,4 +1,4 @@
-"""The judges of the demo's load: they count what is stale, and only that."""
+"""The checks of the demo's load: they count stale reads, and only those."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`tenure recover`: nothing happens before somebody typed what is about to happen."""
+"""`tenure recover`: nothing happens until the operator has typed the confirmation."""
 
 from __future__ import annotations
 

@@ -111,7 +111,7 @@ def test_a_loop_that_is_awake_is_not_written_to() -> None:
 
 @pytest.mark.parametrize("with_epoll", [False, True], ids=["futex", "epoll"])
 def test_every_push_wakes_a_consumer_that_sleeps_after_each(with_epoll: bool) -> None:
-    """Ping-pong over two queues: one lost wake-up and it stands still."""
+    """Ping-pong over two queues: one lost wake-up and it hangs."""
     there, back = PointerQueue(2), PointerQueue(2)
     out, home = core_stress.QueueStorm(there, with_epoll), core_stress.QueueStorm(back, with_epoll)
     rounds = int(2000 * SCALE)

@@ -1,4 +1,4 @@
-"""Condition expressions: what is true of which item, and what AWS refuses before it looks at any."""
+"""Condition expressions: what is true of which item, and what AWS refuses before it reads any."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The protocol on the wire: headers, errors, limits and signatures, as SDKs and load balancers look at them."""
+"""The protocol on the wire: headers, errors, limits and signatures, as SDKs and load balancers see them."""
 
 import http.client
 import json

@@ -168,7 +168,7 @@ def test_keys_that_take_the_place_of_others_do_so_on_both_ways(guarded):
 
 
 def test_what_was_signed_in_time_expires(guarded, monkeypatch):
-    """Fails when a second that was judged once counts for ever."""
+    """Fails when a second that was accepted once counts for ever."""
     data = signed()
     assert guarded.is_let_in(data)
     monkeypatch.setattr(time, "time", lambda: NOW + 901)

@@ -97,7 +97,7 @@ def test_a_stream_that_is_not_there(table):
 
 
 def change(db, count, table="things"):
-    """So many changes of one item."""
+    """Change one item this many times."""
     for _ in range(count):
         db(
             "UpdateItem",
@@ -134,7 +134,7 @@ def test_records_go_when_they_take_too_much(streamed):
     assert left == list(range(101 - len(left), 101))
     assert upkeep.streams.count == len(left)
     assert 19_000 < upkeep.streams.size <= 20_000
-    # Who wants the oldest record gets the oldest there is; who wants a certain one is told that it is gone.
+    # A reader of the oldest record gets the oldest one kept. A reader of a given record is told that it is gone.
     assert kept(streamed, at=beginning) == left
     for late in (
         lambda: records(streamed, page["NextShardIterator"]),

@@ -166,7 +166,7 @@ def test_what_is_refused(item, expression, given, message):
         ("SET l[100] = :v", {"v": 1}, "UPDATED_NEW", None),
         ("SET l[1] = :v, l[3] = :v", {"v": 7}, "UPDATED_NEW", {"l": numbers(7, 7)}),
         ("REMOVE l[1], l[9]", {}, "UPDATED_OLD", {"l": numbers(1)}),
-        ("REMOVE l[1]", {}, "UPDATED_NEW", {"l": numbers(2)}),  # what stands there now
+        ("REMOVE l[1]", {}, "UPDATED_NEW", {"l": numbers(2)}),  # the current value
         ("REMOVE l[4]", {}, "UPDATED_NEW", None),
         ("SET l[0] = :v REMOVE l[1]", {"v": 7}, "UPDATED_NEW", {"l": numbers(7, 2)}),
         ("SET n = :v", {"v": 1}, "NONE", None),

@@ -1,4 +1,4 @@
-"""What nobody waits for."""
+"""Background work."""
 
 from tenure.adapters.dynamodb import indexing
 from tenure.adapters.dynamodb.upkeep import Upkeep

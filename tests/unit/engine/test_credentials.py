@@ -123,7 +123,7 @@ def test_files_are_read_again_when_they_change(tmp_path, caplog):
 
 
 def replace(path: Path, text: str) -> None:
-    """As one exchanges a file that somebody reads."""
+    """Replace a file atomically, as one does with a file that is being read."""
     secret_file(path.with_suffix(".new"), text)
     os.replace(path.with_suffix(".new"), path)  # noqa: PTH105
 

@@ -239,7 +239,7 @@ def files(folder: Path) -> dict[str, bytes]:
 
 
 def check_new(folder: Path) -> None:
-    """Converted and whole, with the old files beside it."""
+    """Completely converted, with the old files kept."""
     assert not is_first(folder)
     assert not pending(folder)
     assert not (folder / "upgraded").exists()
@@ -348,7 +348,7 @@ def test_the_snapshots_of_other_compiled_machines_stay(tmp_path):
 
 
 def test_a_directory_is_converted_once(directory, monkeypatch):
-    """Another process has done it between a look at the directory and the lock."""
+    """Another process has converted it between the check of the directory and the lock."""
 
     def lock(folder):
         monkeypatch.undo()
@@ -425,7 +425,7 @@ def test_a_kill_at_any_step_leaves_a_directory_that_goes_on(directory, tmp_path,
             else:
                 break
         if pending(directory):
-            with pytest.raises(errors.StorageError):  # nobody takes it for a new member's
+            with pytest.raises(errors.StorageError):  # it is not mistaken for a new member's
                 WriteAheadLog(directory, CLUSTER.bytes, 1)
             assert upgrade(directory, dry_run=True).keys == 3
             outcomes.add("refused")
@@ -590,7 +590,7 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
 
 
 def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
-    """A small disk has the old files, and no room for the new ones beside them."""
+    """A small disk has the old files, and no room for the new ones."""
     disk = tmp_path / "disk"
     disk.mkdir()
     pristine = large_directory(tmp_path / "pristine")

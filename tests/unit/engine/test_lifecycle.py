@@ -119,7 +119,7 @@ class CtrlC:
         if frame.f_code.co_filename != module.__file__ or frame.f_code.co_name not in self.names:
             return None
         line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
-        # between the end of a `with` block and the release of its lock the interpreter looks for no signal
+        # between the end of a `with` block and the release of its lock the interpreter checks for no signal
         if event == "line" and not line.startswith("with "):
             self.left -= 1
             if self.left == 0:
@@ -266,7 +266,7 @@ class NeverBegins:
 
 @pytest.mark.parametrize(("limit_s", "ends_it"), [(0.0, False), (0.1, False), (1.0, True)])
 def test_a_caller_ends_the_host_itself_only_where_no_thread_begins(monkeypatch, limit_s, ends_it):
-    """Fails when a short limit has the caller wait for a disk without any limit, or when nobody ends the host."""
+    """Fails when a short limit has the caller wait for a disk without any limit, or when nothing stops the host."""
     monkeypatch.setattr(module, "new_thread", NeverBegins)
     core = FakeCore()
     life = Lifecycle(core, 5.0)

@@ -1,4 +1,4 @@
-"""The roster of addresses: what wins, what it looks like as bytes, and what is no roster."""
+"""The roster of addresses: what wins, what it looks like as bytes, and what is invalid."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ def endpoint(id: int, **options) -> Endpoint:
 
 
 def introduce(*endpoints: Endpoint, address: str = "127.0.0.1") -> None:
-    """Make everybody a peer of everybody."""
+    """Make every host a peer of every other."""
     for one in endpoints:
         for other in endpoints:
             if one is not other:

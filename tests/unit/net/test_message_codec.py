@@ -61,7 +61,7 @@ def test_round_trip(message: Message) -> None:
     outlives=st.booleans(),
 )
 def test_entries_that_came_together_are_kept_and_dropped_one_by_one(payloads, compacted, outlives) -> None:
-    """They stand in one block of memory, which goes with the last of them; the message may go first, or last."""
+    """They share one block of memory, which is freed with the last of them, before or after the message."""
     sent = [Entry(1, 1 + offset, data) for offset, data in enumerate(payloads)]
     message = decode_message(encode_message(Message("MsgApp", from_=2, to=1, term=1, commit=len(sent), entries=sent)))
     node = RawNode(1, voters=(1, 2, 3), promise_ns=0, async_storage=False, now_ns=1)
@@ -161,7 +161,7 @@ SNAPSHOT = Message("MsgSnap", from_=1, to=2, snapshot=Snapshot(5, 1, Configurati
         changed(SNAPSHOT, 160 + 17, b"\x21"),  # 33 voters
         changed(SNAPSHOT, 160 + 17, b"\x02"),
         changed(SNAPSHOT, 160 + 21, b"\x01"),
-        changed(SNAPSHOT, 160 + 24, struct.pack("<Q", 0)),  # nobody has the id 0
+        changed(SNAPSHOT, 160 + 24, struct.pack("<Q", 0)),  # no member has the id 0
         changed(SNAPSHOT, 160 + 24, struct.pack("<Q", 2)),  # twice
         changed(SNAPSHOT, 160 + 24, struct.pack("<Q", 9)),  # not sorted
     ],

@@ -6,7 +6,7 @@ pace. Watched after every event, over all members and true time:
 
     one leader a term; what is applied at an index is the same everywhere, and so is the configuration there
     never two valid leases; never an entry of a higher term applied anywhere while a lower term's lease is valid
-    a valid lease's holder has applied whatever anybody has applied
+    a valid lease's holder has applied whatever any member has applied
 """
 
 from __future__ import annotations
@@ -329,7 +329,7 @@ class World:
     # ---- afterwards
 
     def heal(self, ticks: int = 400) -> bool:
-        """With everybody back and nothing lost or late, somebody leads and every voter applies an entry of its own."""
+        """With all members back and nothing lost or late, one leads and every voter applies an entry of its term."""
         self.calm = True
         self.apart.clear()
         for host in list(self.hosts.values()):

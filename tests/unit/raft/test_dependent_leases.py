@@ -18,7 +18,7 @@ FAR = NOW + 3_600_000 * MS
 
 
 def leader(**options: Any) -> tuple[RawNode, Lease]:
-    """A leader, and a lease that depends on it and stands."""
+    """A leader, and a valid lease that depends on it."""
     node = member(lease=Lease(), **options)
     elect(node)
     flush(node)

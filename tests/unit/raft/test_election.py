@@ -1,4 +1,4 @@
-"""Election rules: who may be voted for, by whom, and when."""
+"""Election rules: which member may vote for which, and when."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes of membership in the life of one member: what may be proposed, what applying does, what a restart knows."""
+"""Changes of membership as one member sees them: what may be proposed, what applying does, what a restart knows."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def leader(**options: Any) -> RawNode:
 
 
 def settle(node: RawNode, *members: int, **fields: Any) -> list[Message]:
-    """Everybody (or these) acknowledges until nothing is left to do; what was sent."""
+    """All members (or these) acknowledge until nothing is left to do. Returns what was sent."""
     sent = flush(node)
     while node.role == "StateLeader" and node.commit < node.last_index:
         before = node.commit

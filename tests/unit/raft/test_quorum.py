@@ -17,7 +17,7 @@ def majorities(members: frozenset[int]) -> list[tuple[int, ...]]:
 
 
 def reached_by_a_majority(members: frozenset[int], acked: dict[int, int], index: int) -> bool:
-    """Nobody to ask agrees to everything."""
+    """An empty set of voters agrees to everything."""
     return not members or any(all(acked.get(id, 0) >= index for id in quorum) for quorum in majorities(members))
 
 

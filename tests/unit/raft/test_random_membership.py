@@ -1,4 +1,4 @@
-"""Random changes of membership in a bad world: nothing that must hold is broken, and the world goes on afterwards."""
+"""Random changes of membership in a bad world: nothing that must hold is broken, and the group recovers afterwards."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ class RealServer:
             try:
                 self.client = RawClient(self.path)
                 return
-            except (FileNotFoundError, ConnectionRefusedError):  # the file is there a moment before anybody listens
+            except (FileNotFoundError, ConnectionRefusedError):  # the file exists a moment before the server listens
                 if time.monotonic() > deadline or self.process.poll() is not None:
                     raise TimeoutError("redis-server does not listen") from None
             time.sleep(0.01)

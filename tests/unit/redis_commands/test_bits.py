@@ -1,4 +1,4 @@
-"""Strings as bits beside a real server."""
+"""Strings as bits against a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lists, hashes and sets beside a real server: random commands on a few keys, small collections and large ones."""
+"""Lists, hashes and sets against a real server: random commands on a few keys, small collections and large ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""FUNCTION and FCALL beside a real server."""
+"""FUNCTION and FCALL against a real server."""
 
 from __future__ import annotations
 

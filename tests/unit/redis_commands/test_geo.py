@@ -1,4 +1,4 @@
-"""Places on the earth beside a real server."""
+"""The GEO commands, compared with a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keys, their ends and their names beside a real server."""
+"""Keys, their expiry and renaming, compared with a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Going through everything: what a scan must return whatever else happens, and patterns beside a real server."""
+"""Scans: what they must return whatever else happens, and patterns compared with a real server."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_scan_whose_place_is_gone_on_another_member_leaves_nothing_out(redis: 
 
     def change() -> None:
         if next(steps) == 9:
-            for name in [*names[:20], *names[65:80]]:  # what was returned, and where the scan was to go on
+            for name in [*names[:20], *names[65:80]]:  # what was returned, and where the scan was to continue
                 remove(redis, kind, name)
             forget_cursors()
 

@@ -1,4 +1,4 @@
-"""cjson, cmsgpack, struct and bit beside a real server's: what they write, read and refuse."""
+"""cjson, cmsgpack, struct and bit compared with a real server's: what they write, read and refuse."""
 
 from __future__ import annotations
 
@@ -159,7 +159,7 @@ cjson.encode_sparse_array(false, 2, 10) cjson.encode_invalid_numbers(false) cjso
 
 @pytest.mark.parametrize("script", SETTINGS, ids=lambda script: script[:50])
 def test_json_has_the_same_settings(beside: Beside, script: str):
-    """Here they end with the script; a real server keeps them for everybody."""
+    """Here they end with the script; a real server keeps them for all clients."""
     try:
         beside.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
         assert beside.ours.call(b"EVAL", b"return cjson.encode({1/3, 2})", b"0") == b"$20\r\n[0.33333333333333,2]\r\n"

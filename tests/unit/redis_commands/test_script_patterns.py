@@ -1,4 +1,4 @@
-"""Patterns of Lua beside a real server's: what they find, capture, replace and refuse."""
+"""Patterns of Lua compared with a real server's: what they find, capture, replace and refuse."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .test_scripts import SHOW
 if TYPE_CHECKING:
     from .beside import Beside
 
-# LuaJIT and Lua 5.1 name patterns that are none in words of their own.
+# LuaJIT and Lua 5.1 word the errors for invalid patterns differently.
 MALFORMED = re.compile(rb"-ERR .*")
 PIECES = (
     "a b ab . %a %A %d %s %w %x %z %p [ab] [^a] [a-c] [%d_] []] [^]] "

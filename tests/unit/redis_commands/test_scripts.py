@@ -1,4 +1,4 @@
-"""Scripts beside a real server: what they see, what they get, what they return, how they fail."""
+"""Scripts against a real server: what they see, what they get, what they return, how they fail."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HyperLogLog beside a real server."""
+"""HyperLogLog against a real server."""
 
 from __future__ import annotations
 

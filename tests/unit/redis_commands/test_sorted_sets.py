@@ -1,4 +1,4 @@
-"""Sorted sets beside a real server: random commands on a few keys, small sets and large ones."""
+"""Sorted sets against a real server: random commands on a few keys, small sets and large ones."""
 
 from __future__ import annotations
 

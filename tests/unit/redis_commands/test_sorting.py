@@ -1,4 +1,4 @@
-"""SORT, LCS and OBJECT beside a real server."""
+"""SORT, LCS and OBJECT against a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Streams and consumer groups beside a real server."""
+"""Streams and consumer groups against a real server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Strings and numbers beside a real server."""
+"""Strings and numbers against a real server."""
 
 from __future__ import annotations
 

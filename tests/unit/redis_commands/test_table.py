@@ -1,4 +1,4 @@
-"""What the table says of each command beside what a real server says: clients route and retry by it."""
+"""What the table says of each command compared with a real server: clients route and retry by it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def parsed(reply: bytes, at: int = 0) -> tuple[Any, int]:
 
 
 def rows(commands: list[Any]) -> dict[str, Any]:
-    """Of COMMAND: arity, flags and where the keys stand, by name; subcommands too."""
+    """Of COMMAND: arity, flags and the key positions, by name; subcommands too."""
     found = {}
     for name, arity, flags, *keys, _categories, _tips, _specifications, subcommands in commands:
         found[name] = (arity, COMPARED & set(flags), keys)

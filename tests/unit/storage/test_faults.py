@@ -88,7 +88,7 @@ def test_turning_over_may_fail_at_every_step(open_log, folder, kind, lost):
 
 
 def test_power_may_fail_before_every_sync(open_log, folder):
-    """Every sync of a life with turns and deletions is the last one: what was acknowledged before it is there."""
+    """Each sync of a run with new segments and deletions is in turn the last. Acknowledged writes survive."""
     folder.mkdir()
     nth, finished = 0, False
     while not finished:
@@ -183,7 +183,7 @@ def test_on_a_full_disk_terms_and_votes_still_persist(open_log):
 
 
 def test_a_full_disk_never_commits_what_another_leader_wrote(open_log):
-    """The entries that a batch commits found no room: those that stand at their indexes are of a leader that lost."""
+    """The entries that a batch commits found no room: those at their indexes are from a deposed leader."""
     with open_log() as log:
         index = 0
         while log.tail < 13_000:

@@ -27,7 +27,7 @@ def files(folder):
 
 
 def batches(data):
-    """Where the batches of a whole segment stand: (offset, end) of each."""
+    """The (offset, end) of each batch of an intact segment."""
     at, found = HEADER, []
     while data[at : at + 4] == b"BTCH":
         (body,) = struct.unpack_from("<Q", data, at + 32)

@@ -1,4 +1,4 @@
-"""What Python reads from a store's machine, beside a host that is played by hand."""
+"""What Python reads from a store's machine, while the test plays the host."""
 
 from __future__ import annotations
 
@@ -77,10 +77,10 @@ def test_s10_a_key_that_has_ended_by_this_clock_alone_is_undecided(group):
     assert machine.get_many([b"long", b"short"]) == [b"v", b"v"]
     assert machine.life(b"short") >= 0
     assert machine.get(b"long") == b"v"
-    # a leader whose clock is behind: it lives, and that is the answer
+    # a leader whose clock is behind: the key has not expired, and that is the answer
     assert group.call(b"EXISTS", b"short", wall_ms=now) == 1
     assert machine.get(b"short", True) == b"v"
-    # its clock goes on: it is removed
+    # its clock advances: the key is removed
     assert group.call(b"EXISTS", b"short") == 0
     assert machine.get(b"short") is None
     assert machine.life(b"short", True) is None

@@ -1,4 +1,4 @@
-"""What nobody can look at any more is freed in steps, whatever kept it so long, and all of it is."""
+"""What no reader can reach any more is freed in steps and completely, whatever kept it so long."""
 
 from __future__ import annotations
 

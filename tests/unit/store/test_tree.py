@@ -71,7 +71,7 @@ def test_every_state_is_what_the_model_says(style, seed):
         if dice.random() < 0.01:
             tree.clear()
             head.clear()
-        if dice.random() < 0.3:  # a unit that is given up
+        if dice.random() < 0.3:  # an aborted atomic write
             before, version = dict(head), tree.version
             tree.save()
             for _ in range(dice.randrange(30)):

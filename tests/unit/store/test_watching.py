@@ -1,4 +1,4 @@
-"""Who follows a store sees every change once, in order, from any place on, and is told when something is missing."""
+"""A watcher sees every change once, in order, from any cursor on, and is told when something is missing."""
 
 from __future__ import annotations
 
