@@ -81,9 +81,13 @@ def group_of(cluster: Cluster, id: int) -> tuple[int, ...]:
 @pytest.mark.long
 def test_founders_that_start_one_by_one_say_whom_they_wait_for(cluster: Cluster) -> None:
     cluster.start(2)
-    assert "member 1 " in told(cluster, 2, "founds")
+    assert "members 1 and 3 " in told(cluster, 2, "founds")
     cluster.start(1)
-    wait_until("only 3 is missing", lambda: "waiting for member 3 " in notices(cluster, 1).get("founds", ""), 10.0)
+    wait_until(
+        "both say that only 3 is missing",
+        lambda: all("waiting for member 3 " in notices(cluster, id).get("founds", "") for id in (1, 2)),
+        10.0,
+    )
     time.sleep(QUIET_S)
     assert not cluster.leaders((1, 2)), "two of three founders are a majority, and not enough"
     cluster.start(3)

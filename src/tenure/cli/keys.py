@@ -61,7 +61,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         except Unauthorized as error:
             leave(f"tenure: {error} (see --password-file or ${PASSWORD_VARIABLE})", EXIT_REFUSED)
         except Timeout as error:
-            leave(f"tenure: {addresses}: {error}" + (f" ({error.__cause__})" if error.__cause__ else ""), EXIT_REFUSED)
+            leave(f"tenure: {addresses}: {error}", EXIT_REFUSED)
         except TenureError as error:
             leave(f"tenure: {error}", EXIT_UNKNOWN if isinstance(error, OutcomeUnknown) else EXIT_REFUSED)
 

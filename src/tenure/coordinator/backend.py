@@ -66,6 +66,10 @@ class Backend(Requests, Protocol):
         """Raise `InvalidArgument` if the calls for asyncio are not available."""
         return
 
+    def obstacle(self) -> str:
+        """Return what keeps calls from being answered, as a suffix for an error message. It may wait 0.1 s."""
+        return ""
+
     def get(self, key: bytes, timeout_s: float | None) -> bytes | None:
         """Return the value of a key, or None."""
 

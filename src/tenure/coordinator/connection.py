@@ -98,6 +98,8 @@ class Connection:
             return number
         if kind == b"$":
             return None if number < 0 else self._bytes(number)
+        if kind == b"=":  # text, after its format: "txt:"
+            return self._bytes(number)[4:]
         if kind == b"*":
             return [self._reply() for _ in range(number)]
         if kind == b"%":

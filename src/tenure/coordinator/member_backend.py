@@ -15,6 +15,7 @@ from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.backend import Backend
 from tenure.coordinator.commands import deadline_of, left_of
 from tenure.coordinator.dispatcher import awaited
+from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
 from tenure.errors import Closed, OutcomeUnknown, Timeout
 
@@ -52,6 +53,11 @@ class MemberBackend(Backend):
     def check(self) -> None:
         """See `Backend`."""
         self._coordinator.check()
+
+    def obstacle(self) -> str:
+        """See `Backend`."""
+        engine = self._coordinator.engine
+        return engine._calls.because() if isinstance(engine, GroupEngine) else ""
 
     def count(self) -> int:
         """See `Backend`."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import re
 import ssl
 import threading
 import time
@@ -54,6 +55,9 @@ __all__ = ["Connected", "connect"]
 
 CALL_S = 10.0
 PAUSE_S = 0.05
+EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
+EXPLANATION_KEPT_S = 1.0
+NO_LEADER_REASON = re.compile(rb"^no_leader_reason:(.*)\r$", re.MULTILINE)
 ANY_FATE = "it may take effect now, later or never"
 NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
@@ -142,6 +146,7 @@ class Remote(CommandReads):
         self._timeout_s = timeout_s
         self._own = PerProcess(Own)
         self._closed = False
+        self._obstacle = (0.0, "")  # until when it holds, and its text
 
     def check(self) -> None:
         """Raise `Closed` if the connection was closed."""
@@ -215,6 +220,28 @@ class Remote(CommandReads):
         seconds, microseconds = self.ask([b"TIME"], None)
         return int(seconds) * 1000 + int(microseconds) // 1000
 
+    def obstacle(self) -> str:
+        """See `Backend`. Calls that time out together share one answer."""
+        until, text = self._obstacle
+        if now_s() >= until:
+            self._obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+            text = self._ask_for_obstacle()
+            self._obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+        return text
+
+    def _ask_for_obstacle(self) -> str:
+        deadline = now_s() + EXPLAIN_S
+        for address in self._addresses:
+            if (left := deadline - now_s()) <= 0:
+                break
+            with (
+                contextlib.suppress(OSError, ValueError, ReplyError),
+                contextlib.closing(Connection(address, self._password, self._tls, left)) as connection,
+            ):
+                if found := NO_LEADER_REASON.search(connection.ask([b"INFO", b"replication"], left)):
+                    return f"; {found[1].decode(errors='replace')}"
+        return ""
+
     # ---- connections
 
     def ask(self, words: Sequence[bytes], timeout_s: float | None, kind: Kind = Kind.READ) -> Any:
@@ -244,9 +271,9 @@ class Remote(CommandReads):
                 left, turn = deadline - now_s(), self._turn
                 if left <= 0:
                     if unknown:
-                        raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}") from error
+                        raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{self.obstacle()}") from error
                     last = "" if error is None else f"; the last attempt ended with: {error}"
-                    raise Timeout(f"no member could be reached in time{last}") from error
+                    raise Timeout(f"no member could be reached in time{last}{self.obstacle()}") from error
                 try:
                     return self._ask_one(own, caller, words, left, kind)
                 except NotDoneError as elsewhere:

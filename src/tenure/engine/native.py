@@ -203,7 +203,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         )
         others = [suited(one) for one in core.further]
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
-        events = EventPump(core, lifecycle, following(group, self._membership_status, self._replacer), further=losses)
+        follow = following(group, self._membership_status, self._replacer)
+        explain = partial(self._redis.explain, self._membership_status.because)
+        events = EventPump(core, lifecycle, follow, further=losses, explain=explain)
 
         most_bytes = config.options()["max_unit_bytes"] if machine is None else config.max_message_bytes
 

@@ -196,12 +196,17 @@ class EventPump(Leadership):
         follow: Callable[[int, int], None] = lambda kind, code: None,
         *,
         further: Sequence[Leadership] = (),
+        explain: Callable[[bool], None] = lambda has_leader: None,
     ) -> None:
-        """`further` has the handlers of the groups after the first, in order."""
+        """`further` has the handlers of the groups after the first, in order.
+
+        `explain` is told whether a leader is known, whenever no event has come for half a second.
+        """
         super().__init__(core, lifecycle, follow)
         self._host = core
         self._groups = (self, *further)
         self._room = Room(core.member_id)
+        self._explain = explain
 
     def run(self) -> None:
         """The body of the thread."""
@@ -214,6 +219,8 @@ class EventPump(Leadership):
                 except Exception:
                     logger.exception("an event could not be handled")
             self._room.check()
+            if not self._lifecycle.closing.is_set():
+                self._explain(self._seen[2] != 0)
             if last_round:
                 break
         for one in self._groups:  # a forced stop sends no event for the loss of leadership

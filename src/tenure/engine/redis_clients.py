@@ -11,7 +11,7 @@ from tenure.config import check_listen_address, refuse
 from tenure.engine.addresses import dialled, is_unspecified, listening, written
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from tenure._redis.connections.edge import RedisFrontEnd
     from tenure.engine.front_ends import HostFacts
@@ -95,6 +95,12 @@ class RedisClients:
             io_threads=self._io_threads,
         )
         return self.front
+
+    def explain(self, because: Callable[[], str], has_leader: bool) -> None:
+        """Let INFO say why no leader is known. `tenure.connect` puts that into its timeouts."""
+        if self.front is not None:
+            text = "" if has_leader else " ".join(because().removeprefix("; ").split())
+            self.front.set_obstacle(text.encode(errors="replace"))
 
 
 class RedisProperties:

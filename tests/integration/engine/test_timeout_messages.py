@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import make_dataclass
 
 import pytest
 from tests.integration.cli.processes import wait_until
@@ -16,9 +17,12 @@ CALLS = {
     "set": lambda store: store.set("k", b"", timeout=0.02),
     "get": lambda store: store.get("k", timeout=0.02),
     "transaction": lambda store: store.run(lambda one: one.get("k"), timeout=0.02),
+    "limit": lambda store: [store.limit("k", 5, per=60, timeout=0.02) for _ in range(2)],
+    "settings": lambda store: store.settings("app/", make_dataclass("Model", []), timeout=0.02),
     "wait_for_leader": lambda store: store.engine.wait_for_leader(timeout=0.02),
     "aio.set": lambda store: asyncio.run(store.aio.set("k", b"", timeout=0.02)),
     "aio.get": lambda store: asyncio.run(store.aio.get("k", timeout=0.02)),
+    "aio.limit": lambda store: [asyncio.run(store.aio.limit("k", 5, per=60, timeout=0.02)) for _ in range(2)],
     "aio.wait_for_leader": lambda store: asyncio.run(store.engine.aio.wait_for_leader(timeout=0.02)),
 }
 
@@ -32,31 +36,36 @@ def message_of(call, store):
 
 
 @pytest.fixture(scope="module")
-def founder(tmp_path_factory):
-    """One of two members that run, of three that have never met."""
+def founders(tmp_path_factory):
+    """Stores of each kind at the two members that run, of three that have never met."""
     group = {"cluster": "shop", "members": free_addresses((1, 2, 3))}
     with (
-        tenure.open(tmp_path_factory.mktemp("one"), member_id=1, **group) as store,
-        tenure.open(tmp_path_factory.mktemp("two"), member_id=2, **group),
+        tenure.open(tmp_path_factory.mktemp("one"), member_id=1, redis="127.0.0.1:0", **group) as opened,
+        tenure.open(tmp_path_factory.mktemp("two"), member_id=2, shared=True, **group) as shared,
+        tenure.connect(opened.engine.redis_address) as connected,
     ):
-        yield store
+        yield {"open": opened, "shared": shared, "connect": connected}
 
 
 @pytest.fixture(scope="module")
-def survivor():
-    with Cluster() as cluster:
+def survivors():
+    with Cluster(redis=True) as cluster, tenure.connect(cluster.engines[1].redis_address) as connected:
         cluster.stop(2, graceful=False)
         cluster.stop(3, graceful=False)
-        yield cluster.stores[1]
+        yield {"open": cluster.stores[1], "connect": connected}
 
 
-@pytest.mark.parametrize("call", CALLS)
-def test_before_the_first_start_it_names_the_missing_founder(founder, call):
+def cases(*kinds):
+    return [(kind, call) for kind in kinds for call in CALLS if kind == "open" or "wait_for_leader" not in call]
+
+
+@pytest.mark.parametrize(("kind", "call"), cases("open", "shared", "connect"))
+def test_before_the_first_start_it_names_the_missing_founder(founders, kind, call):
     sentence = "waiting for member 3 to found the group: the first start needs all members"
-    wait_until(lambda: sentence in message_of(call, founder), sentence)
+    wait_until(lambda: sentence in message_of(call, founders[kind]), sentence)
 
 
-@pytest.mark.parametrize("call", CALLS)
-def test_without_a_majority_it_names_the_unreachable_voters(survivor, call):
+@pytest.mark.parametrize(("kind", "call"), cases("open", "connect"))
+def test_without_a_majority_it_names_the_unreachable_voters(survivors, kind, call):
     sentence = "cannot reach members 2 and 3, and no call succeeds with fewer than 2 of the 3 voters"
-    wait_until(lambda: sentence in message_of(call, survivor), sentence)
+    wait_until(lambda: sentence in message_of(call, survivors[kind]), sentence)

@@ -93,6 +93,20 @@ def test_a_damaged_counter_fails_only_its_own_limit(connect):
     assert store.limit("k", 5, per=HOUR)
 
 
+def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect):
+    store = connect()
+
+    def fail(*arguments):
+        raise MemoryError
+
+    store._run = fail
+    assert store.limit("k", 5, per=HOUR)
+    with pytest.raises(MemoryError):
+        store.limit("k", 5, per=HOUR, timeout=10)
+    del store._run
+    wait_until(lambda: store.get(COUNTER) == b"1", "the count arrives")
+
+
 def test_ended_windows_are_forgotten(connect):
     store = connect()
     for number in range(1000):

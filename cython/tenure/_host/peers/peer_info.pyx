@@ -16,6 +16,7 @@ from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._host.peers.roster cimport RosterEntry, roster_find
 from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
+from tenure._net.transport cimport PeerStatistics, transport_statistics
 from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
 
@@ -274,6 +275,21 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
     put(out, facts, 8)
 
 
+cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
+    """Only the first founder asks the others. In the core of any other, it is the missing one, even while it runs."""
+    cdef const Configuration* configuration = &m.raft.configuration
+    cdef PeerStatistics statistics
+    cdef uint16_t count = 0
+    cdef int32_t i
+    if configuration.voters_count > 0 and configuration.voters[0] != m.id:
+        for i in range(configuration.voters_count):
+            if configuration.voters[i] != m.id and not (
+                    transport_statistics(m.transport, configuration.voters[i], &statistics) and statistics.connected):
+                ids[count] = configuration.voters[i]
+                count += 1
+    return count if count else <uint16_t>raft_missing_founders(m.raft, ids)
+
+
 cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexcept nogil:
     """situation u8, founders that are missing (count u16; ids u64), the others (count u16; see `put_one`)."""
     cdef uint64_t missing[MAX_MEMBERS]
@@ -281,7 +297,7 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
     cdef uint16_t count = 0
     cdef size_t i
     if situation == FOUNDS and clock_monotonic_ns() - a.began_ns > START_NS:
-        count = <uint16_t>raft_missing_founders(m.raft, missing)
+        count = missing_founders(m, missing)
     if situation == FOUNDS and count == 0:
         situation = BELONGS         # all founders are up, so the group is about to start
     if not out.reserve(5 + 8 * <size_t>count + 32 * a.all.size):

@@ -119,6 +119,11 @@ cdef class RedisFrontEnd(FrontEnd):
         """Where clients reach it; None before a host has opened it."""
         return None if self.front == NULL else self.front.port
 
+    def set_obstacle(self, bytes text not None) -> None:
+        """Tell clients by INFO why this member knows no leader, in one line; empty: there is nothing to tell."""
+        if self.front != NULL:
+            self.front.orders.set_obstacle(text, len(text))
+
     def gauges(self) -> dict:
         """What it counts, by name."""
         cdef FrontCounts counts

@@ -26,7 +26,7 @@ from tenure._redis.connections.statistics cimport (
     statistics_new, statistics_reset, statistics_sum, statistics_sum_errors,
 )
 from tenure._redis.connections.types cimport (
-    Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
+    OBSTACLE_BYTES, Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
 )
 from tenure._redis.table cimport command_at, commands_count
 from tenure._store.node cimport OWN_DATABASE, Root
@@ -292,6 +292,12 @@ cdef bint put_databases(Vec[char]* text, const Front* f) noexcept nogil:
     return enough
 
 
+cdef bint put_obstacle(Vec[char]* text, const Front* f) noexcept nogil:
+    cdef char obstacle[OBSTACLE_BYTES]
+    f.orders.copy_obstacle(obstacle)
+    return obstacle[0] == 0 or (put_text(text, b"no_leader_reason:") and put_text(text, obstacle) and put_text(text, b"\r\n"))
+
+
 cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Front* f = s.front
     cdef MemberGauges* m = f.member.gauges
@@ -335,6 +341,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
             and put_field(text, b"commit_index", <int64_t>gauge_get(&m.commit_index))
             and put_field(text, b"applied_index", <int64_t>gauge_get(&m.applied_index))
             and put_field(text, b"lease_remaining_ms", max(remaining_ns, <int64_t>0) // 1000000)
+            and (gauge_get(&m.leader) != 0 or put_obstacle(text, f))
         )
     if wanted(arguments, count, b"cpu"):
         enough = enough and put_cpu(text)

@@ -2,8 +2,11 @@
 #pragma once
 #include <pthread.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
+#include <cstring>
+#include <mutex>
 #include <new>
 
 #include "tenure/_core/blob.hpp"
@@ -19,12 +22,30 @@ struct Monitors;
 struct SlowCommands;
 struct Statistics;
 
+constexpr size_t OBSTACLE_BYTES = 1024;
+
 // State that a client on any thread can set for all threads.
 struct FrontOrders {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
     // The last sample that INFO took for `instantaneous_ops_per_sec`.
     std::atomic<int64_t> sampled_ns{0}, sampled_commands{0}, commands_per_s{0};
+
+    // Why this member knows no leader, for INFO. The engine sets it; a longer text is cut.
+    void set_obstacle(const char* text, size_t size) noexcept {
+        const std::lock_guard<std::mutex> held(obstacle_lock);
+        size = std::min(size, sizeof(obstacle) - 1);
+        std::memcpy(obstacle, text, size);
+        obstacle[size] = 0;
+    }
+    void copy_obstacle(char* out) noexcept {        // `out` has OBSTACLE_BYTES
+        const std::lock_guard<std::mutex> held(obstacle_lock);
+        std::memcpy(out, obstacle, sizeof(obstacle));
+    }
+
+private:
+    std::mutex obstacle_lock;
+    char obstacle[OBSTACLE_BYTES] = {};
 };
 
 inline FrontOrders* front_orders_new() noexcept { return new (std::nothrow) FrontOrders; }

@@ -287,12 +287,16 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
     const char* front_count_name(size_t i) noexcept
     uint64_t front_count(const FrontCounts* counts, size_t i) noexcept
 
+    enum: OBSTACLE_BYTES
+
     cdef cppclass FrontOrders:
         atomic[int64_t] paused_until_ns     # CLOCK_MONOTONIC
         atomic[bint] pauses_reads
         atomic[int64_t] sampled_ns
         atomic[int64_t] sampled_commands
         atomic[int64_t] commands_per_s
+        void set_obstacle(const char* text, size_t size) noexcept
+        void copy_obstacle(char* out) noexcept
 
     cdef cppclass SideThread:
         Queue arrivals

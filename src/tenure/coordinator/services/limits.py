@@ -14,7 +14,6 @@ limit, each process can therefore be at most one share ahead of it. Any thread.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import heapq
 import logging
 import math
@@ -28,9 +27,8 @@ from tenure.coordinator.forks import this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from tenure.coordinator.commands import Key
+    from tenure.coordinator.services.store_calls import StoreCalls
 
 __all__ = ["Decision", "Limiter", "exact_decision", "exact_request"]
 
@@ -104,7 +102,7 @@ class Window:
         self.end_is_promised = False  # to a caller that was refused
         self.count = 0
         self.unconfirmed = 0
-        self.update: futures.Future[TenureError | None] | None = None  # exists while callers wait for the count
+        self.update: futures.Future[Exception | None] | None = None  # exists while callers wait for the count
 
     def confirm(self, sent: int, count: int, left_ms: int) -> None:
         """Take in the group's answer to a write of `sent` requests."""
@@ -115,7 +113,7 @@ class Window:
             self.count = count
             self.end = now_s() + (left_ms + 1) / 1000  # the group rounds its time down
 
-    def wake(self, error: TenureError | None) -> None:
+    def wake(self, error: Exception | None) -> None:
         """Let the waiting callers decide again."""
         if self.update is not None:
             self.update.set_result(error)
@@ -125,10 +123,8 @@ class Window:
 class Limiter:
     """The limits of one store in one process."""
 
-    def __init__(self, write: Callable[[bytes, float | None], Any], check: Callable[[], None]) -> None:
-        """`write` sends a request within a timeout. `check` raises if this process cannot use the store."""
-        self._write = write
-        self._check = check
+    def __init__(self, store: StoreCalls) -> None:
+        self._store = store
         self._process = this_process()
         self._lock = threading.Lock()
         self._windows: dict[Name, Window] = {}
@@ -173,8 +169,9 @@ class Limiter:
         deadline = commands.deadline_of(timeout_s)
         while (decision := self.decide_now(key, limit, per)) is None:
             if (update := self._next_update(key, per)) is not None:
-                futures.wait([update], wait_s(deadline))
-                raise_if_failed(update, deadline)
+                if not futures.wait([update], wait_s(deadline)).done:
+                    raise Timeout(NO_ANSWER + self._store._backend.obstacle())
+                raise_if_failed(update.result(), deadline)
         return decision
 
     async def decide_async(self, key: Key, limit: int, per: float, timeout_s: float | None) -> Decision:
@@ -182,10 +179,12 @@ class Limiter:
         deadline = commands.deadline_of(timeout_s)
         while (decision := self.decide_now(key, limit, per)) is None:
             if (update := self._next_update(key, per)) is not None:
-                with contextlib.suppress(TimeoutError):
+                try:
                     async with asyncio.timeout(wait_s(deadline)):
                         await asyncio.wrap_future(update)
-                raise_if_failed(update, deadline)
+                except TimeoutError:
+                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._store._backend.obstacle)) from None
+                raise_if_failed(update.result(), deadline)
         return decision
 
     def close(self, timeout_s: float) -> None:
@@ -199,7 +198,7 @@ class Limiter:
         if thread is not None:
             thread.join(timeout_s)
 
-    def _next_update(self, key: Key, per: float) -> futures.Future[TenureError | None] | None:
+    def _next_update(self, key: Key, per: float) -> futures.Future[Exception | None] | None:
         """What to wait for. Returns None if the count has arrived meanwhile."""
         with self._lock:
             window = self._windows.get((commands.key_bytes(key), per))
@@ -215,7 +214,7 @@ class Limiter:
     def _begin(self, name: Name, now: float) -> Window:
         if self._closed:
             raise Closed("the store is closed")
-        self._check()
+        self._store._backend.check()
         window = Window(name, now)
         if name not in self._windows:
             self._forget_some(now)
@@ -267,7 +266,7 @@ class Limiter:
         for first in range(0, len(windows), BATCH):
             try:
                 self._send(windows[first : first + BATCH])
-            except TenureError as error:
+            except Exception as error:  # noqa: BLE001 - callers would wait for ever if the thread ended
                 self._fail(windows[first:], error)
                 return
 
@@ -281,7 +280,8 @@ class Limiter:
                     window.wake(None)
         if not sent:
             return
-        answers = self._write(commands.count((one.counter, number, one.per_ms) for one, number in sent.items()), None)
+        request = commands.count((one.counter, number, one.per_ms) for one, number in sent.items())
+        answers = self._store._run(request, None)
         self._failing = False
         with self._lock:
             for (window, number), answer in zip(sent.items(), answers, strict=True):
@@ -294,7 +294,7 @@ class Limiter:
                 if window.unconfirmed:
                     self._queue(window)
 
-    def _fail(self, windows: list[Window], error: TenureError) -> None:
+    def _fail(self, windows: list[Window], error: Exception) -> None:
         """Keep the counts for the next write. After an unknown outcome, that errs on the side of refusing."""
         is_final = self._closed or isinstance(error, Closed)
         if not self._failing and not is_final:
@@ -312,11 +312,8 @@ def wait_s(deadline: float | None) -> float | None:
     return None if deadline == math.inf else commands.left_of(deadline)
 
 
-def raise_if_failed(update: futures.Future[TenureError | None], deadline: float | None) -> None:
+def raise_if_failed(error: Exception | None, deadline: float | None) -> None:
     """Raise if a caller should not go on waiting. Without a deadline, it waits as long as one write does."""
-    if not update.done():
-        raise Timeout(NO_ANSWER)
-    error = update.result()
     if isinstance(error, Timeout | OutcomeUnknown):
         if deadline is None:
             raise Timeout(f"{NO_ANSWER}: {error}") from error

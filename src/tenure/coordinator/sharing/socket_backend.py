@@ -146,6 +146,10 @@ class SocketBackend(CommandReads):
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 
+    def obstacle(self) -> str:
+        """See `Backend`."""
+        return Attempts(self, Call.READ, b"", None)._obstacle(b"")
+
     def state_hash(self) -> int:
         """See `Backend`."""
         return int(self.ask_holder("state_hash"))
