@@ -41,6 +41,7 @@ def from_json(key: Key, value: bytes | None, default: Any = None) -> Any:
 
 class Reads(Protocol):
     def get(self, key: Key) -> bytes | None: ...
+    def keys(self, prefix: Key) -> Iterator[bytes]: ...
     def items(self, prefix: Key) -> Iterator[tuple[bytes, bytes]]: ...
 
 
@@ -51,6 +52,7 @@ class Writes(Reads, Protocol):
 
 class Calls(Writes, Protocol):
     def get(self, key: Key, *, max_age: float | None = None, timeout: float | None = None) -> bytes | None: ...
+    def keys(self, prefix: Key, *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]: ...
     def items(
         self, prefix: Key, *, max_age: float | None = None, timeout: float | None = None
     ) -> Iterator[tuple[bytes, bytes]]: ...
@@ -63,6 +65,7 @@ class Calls(Writes, Protocol):
 
 class AsyncCalls(Protocol):
     def get(self, key: Key, *, max_age: float | None = None, timeout: float | None) -> Awaitable[bytes | None]: ...
+    def keys(self, prefix: Key, *, max_age: float | None = None, timeout: float | None) -> AsyncIterator[bytes]: ...
     def items(
         self, prefix: Key, *, max_age: float | None = None, timeout: float | None
     ) -> AsyncIterator[tuple[bytes, bytes]]: ...
@@ -86,6 +89,10 @@ class JsonSnapshot(Generic[R]):
     def get(self, key: Key, default: Any = None) -> Any:
         """The value of `key`, or `default` if the key does not exist."""
         return from_json(key, self._raw.get(key), default)
+
+    def keys(self, prefix: Key = b"") -> Iterator[bytes]:
+        """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
+        return self._raw.keys(prefix)
 
     def items(self, prefix: Key = b"") -> Iterator[tuple[bytes, Any]]:
         """The keys that begin with `prefix`, in order, with their values."""
@@ -132,6 +139,10 @@ class JsonValues(JsonTransaction[Calls]):
         """The value of `key`, or `default` if the key does not exist."""
         return from_json(key, self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
+    def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
+        """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
+        return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
+
     def items(
         self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
     ) -> Iterator[tuple[bytes, Any]]:
@@ -170,6 +181,12 @@ class AsyncJsonValues:
     ) -> Any:
         """As `JsonValues.get`."""
         return from_json(key, await self._raw.get(key, max_age=max_age, timeout=timeout), default)
+
+    def keys(
+        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+    ) -> AsyncIterator[bytes]:
+        """As `JsonValues.keys`, for `async for`."""
+        return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
 
     def items(
         self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None

@@ -23,6 +23,10 @@ KEY = "tenure:schedule:job"
 LONG_AGO = Record(0, "done", 1, 1).encode()
 
 
+def done_at(date):
+    return Record(int(date.timestamp() * 1000), "done", 1, 1).encode()
+
+
 def collect(store, every, **options):
     runs = queue.Queue()
     return runs, store.every(every, name="job", **options)(runs.put)
@@ -54,13 +58,62 @@ def test_a_new_schedule_has_missed_nothing(store):
 
 
 def test_only_the_latest_missed_run_is_caught_up(store):
-    store[KEY] = LONG_AGO
     noon = datetime.now(UTC).replace(second=0, microsecond=0) - timedelta(hours=12)
+    store[KEY] = done_at(noon - timedelta(days=400))
     runs, schedule = collect(store, f"{noon:%H:%M}")
     run = runs.get(timeout=30)
     last = finished(schedule)
     assert (run.due, last.due, last.state, last.token) == (noon, noon, "done", run.token)
     assert runs.empty()
+
+
+def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect):
+    store, now = connect(), datetime.now(UTC).replace(microsecond=0)
+    store[KEY] = ran = done_at(now - timedelta(hours=2))
+    reads, get = queue.Queue(), store.get
+    store.get = lambda key: reads.put(key) or get(key)
+    runs, _ = collect(store, f"{now - timedelta(hours=1):%H:%M:%S}")
+    reads.get(timeout=30)
+    with pytest.raises(queue.Empty):
+        runs.get(timeout=0.3)
+    assert get(KEY) == ran
+
+
+def test_a_changed_timetable_applies_from_now_on(connect):
+    store = connect()
+    store[KEY] = Record(1, "done", 1, 1).encode()
+    runs, _ = collect(store, OFTEN)
+    assert runs.get(timeout=30).attempt == 1
+
+
+def test_a_record_from_a_wrong_date_does_not_block_the_schedule(connect, caplog):
+    store = connect()
+    store[KEY] = done_at(datetime(2099, 1, 1, tzinfo=UTC))
+    runs, _ = collect(store, OFTEN)
+    assert runs.get(timeout=30).due.year < 2099
+    assert "its record is of 2099-01-01" in caplog.text
+
+
+@pytest.mark.parametrize("due", [b"1e999", b"1e18", b"-1e18"])
+def test_a_damaged_record_is_reported_and_can_be_deleted(connect, caplog, due):
+    store = connect()
+    store[KEY] = b'{"due_ms": %b, "state": "running", "attempt": 1, "token": 1, "error": null}' % due
+    runs, _ = collect(store, OFTEN)
+    wait_until(lambda: "does not hold the record of a schedule: delete it" in caplog.text, "the warning")
+    del store[KEY]
+    assert runs.get(timeout=30)
+
+
+def test_a_lack_of_threads_does_not_end_the_schedule(connect):
+    store = connect()
+
+    def fail_once(*arguments, **options):
+        del store.lock
+        raise RuntimeError("can't start new thread")
+
+    store.lock = fail_once
+    runs, _ = collect(store, OFTEN)
+    assert runs.get(timeout=30).attempt == 1
 
 
 def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
@@ -200,8 +253,9 @@ def test_wrong_arguments(connect):
         for value in values:
             with pytest.raises(InvalidArgument, match=f"^{name}: "):
                 store.every(**{"every": "03:00", "name": "job", name: value})
-    with pytest.raises(InvalidArgument, match=r"^function: "):
-        store.every(RARELY, name="job")(lambda one, two: None)
+    for function in (lambda one, two: None, lambda: (yield)):
+        with pytest.raises(InvalidArgument, match=r"^function: "):
+            store.every(RARELY, name="job")(function)
     with pytest.raises(InvalidArgument, match="running event loop"):
         store.aio.every(RARELY, name="job")(lambda: None)
     assert store.every(RARELY, name="job")(lambda: 42)() == 42

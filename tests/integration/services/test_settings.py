@@ -4,7 +4,7 @@ import asyncio
 import copy
 import enum
 import threading
-from dataclasses import dataclass, field, make_dataclass
+from dataclasses import asdict, dataclass, field, make_dataclass, replace
 from datetime import date
 from typing import Literal
 
@@ -12,8 +12,9 @@ import pydantic
 import pytest
 import redis
 from tests.integration.cli.processes import wait_until
+from tests.ports import free_addresses
 
-from tenure.errors import InvalidArgument
+from tenure.errors import Closed, InvalidArgument
 
 from .programs import run_program
 
@@ -138,3 +139,46 @@ def test_a_forked_child_follows_the_keys_too(addresses):
         os.write(1, b"current ")
     """
     assert run_program(addresses, program).split() == ["current", "current"]
+
+
+def test_a_child_that_is_forked_during_an_outage_has_its_parents_values_until_it_is_over(tmp_path):
+    address = free_addresses([1])[1]
+    program = f"""
+        from dataclasses import make_dataclass
+        with tenure.open({str(tmp_path)!r}, redis={address!r}):
+            store.json["app/n"] = 1
+            settings = store.settings("app/", make_dataclass("Model", [("n", int, 0)]))
+        if os.fork():
+            assert os.wait()[1] == 0
+        else:
+            assert settings.n == 1
+            with tenure.open({str(tmp_path)!r}, redis={address!r}) as member:
+                member.json["app/n"] = 2
+                while settings.n != 2:
+                    time.sleep(0.01)
+    """
+    run_program(address, program)
+
+
+@pytest.mark.parametrize("error", [Closed("no process has taken over"), RuntimeError("can't start new thread")])
+def test_settings_stay_current_after_a_watch_has_ended_in_an_open_store(connect, caplog, error):
+    store = connect()
+
+    def fail_once(*arguments, **options):
+        del store.watch
+        raise error
+
+    store.watch = fail_once
+    store.json["app/seats"] = 1
+    settings = store.settings("app/", Plain)
+    store.json["app/seats"] = 2
+    wait_until(lambda: settings.seats == 2, "the change arrives")
+    assert f"the settings below 'app/' may be out of date: {error}" in caplog.text
+
+
+def test_the_functions_of_dataclasses_accept_the_object(connect):
+    store = connect()
+    store.json["app/seats"] = 1
+    settings = store.settings("app/", Plain)
+    assert asdict(settings) == asdict(Plain(1))
+    assert replace(settings, beta=True) == Plain(1, beta=True)

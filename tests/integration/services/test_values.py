@@ -68,6 +68,7 @@ def test_json_values(store):
     store.json.set_many({"f/null": None, "f/off": False})
     assert dict(store.json.items("f/")) == {b"f/null": None, b"f/off": False}
     assert (store.json.get("f/null", 1), store.json.get("none", 1)) == (None, 1)
+    assert list(store.json.keys("f/")) == list(store.snapshot().json.keys("f/")) == [b"f/null", b"f/off"]
     assert "f/null" in store.json
     del store.json["f/null"]
     with pytest.raises(KeyError):
@@ -101,6 +102,7 @@ def test_asyncio(store):
         await aio.json.set("j/a", [1])
         await aio.json.set_many({"j/b": True})
         assert [key async for key in aio.keys("j/")] == [b"j/a", b"j/b"]
+        assert [key async for key in aio.json.keys("j/")] == [b"j/a", b"j/b"]
         assert [value async for _, value in aio.json.items("j/")] == [[1], True]
         assert (await aio.json.pop("j/a"), await aio.json.get("j/a", 5)) == ([1], 5)
 

@@ -1,6 +1,6 @@
 """When schedules are due, also on the days when the clocks change."""
 
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 
 import pytest
 from hypothesis import given, settings
@@ -31,6 +31,16 @@ def at(text):
 )
 def test_the_next_run(every, after, due):
     assert date_of(timetable_of(every, BERLIN)(at(after)), BERLIN).isoformat(timespec="minutes") == due
+
+
+def test_a_zone_of_pytz_has_todays_offset():
+    class Berlin(tzinfo):  # as pytz has it, until `localize` is called
+        zone, localize = "Europe/Berlin", None
+
+        def utcoffset(self, date):
+            return timedelta(minutes=53)
+
+    assert timetable_of("03:00", zone_of(Berlin()))(at("2026-01-01T00:00Z")) == at("2026-01-01T03:00+01:00")
 
 
 @settings(deadline=None, max_examples=50)

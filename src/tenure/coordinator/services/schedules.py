@@ -45,6 +45,8 @@ MAX_ATTEMPTS = 5  # a run that kills its process must not go on killing all the 
 MAX_NAME_BYTES = 200
 MAX_ERROR_LENGTH = 1000
 LATE_MS = 60_000  # after which a run counts as missed
+CORRECTION_MS = 3 * 3_600_000  # as in cron: a date that goes back further was wrong, and is not waited for
+MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, where `datetime` ends
 RETRY_S = 0.5  # after an error, and while another process has the lock
 MAX_SLEEP_S = 20.0  # a sleep notices neither a suspend nor a correction of the date
 INTERRUPTED = "its process ended or lost contact with the group"
@@ -99,9 +101,12 @@ class Record:
         """The record in `value`. Unknown fields are ignored, so that a later release can add some."""
         try:
             got = json.loads(value)
-            return Record(int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
-        except (ValueError, TypeError, KeyError):
-            raise InvalidArgument(f"the key {key!r} does not hold the record of a schedule: delete it") from None
+            record = Record(int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
+        except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+            record = None
+        if record is None or not 0 <= record.due_ms < MAX_DATE_MS:
+            raise InvalidArgument(f"the key {key!r} does not hold the record of a schedule: delete it")
+        return record
 
 
 class Plan:
@@ -127,6 +132,10 @@ class Plan:
         if due is None or self.catch_up:
             return due
         return due if now_ms - due <= min(LATE_MS, (self.timetable(due) - due) // 2) else None
+
+    def has_instant(self, instant_ms: int) -> bool:
+        """Whether a run is due at that instant. If the last run was not, the timetable has been changed since."""
+        return self.timetable(instant_ms - 1) == instant_ms
 
 
 class Schedule(Generic[P, R]):
@@ -224,6 +233,7 @@ class Runner:
         self._loop = loop
         self._process = this_process()
         self._is_competing = False
+        self._joined_ms: int | None = None  # the group's date when this thread first read it
 
     def is_wanted(self) -> bool:
         """Whether it may start more runs."""
@@ -244,9 +254,10 @@ class Runner:
                 pause_s, failing = self._step(), False
             except Closed:
                 return
-            except TenureError as error:
+            except Exception as error:  # such as a lack of threads, which must not end the schedule
                 if not failing and self.is_wanted():
-                    logger.warning("schedule %r has to wait: %s", self.plan.name, error)
+                    unexpected = not isinstance(error, TenureError)
+                    logger.warning("schedule %r has to wait: %s", self.plan.name, error, exc_info=unexpected)
                 pause_s, failing = RETRY_S, True
             self.stopping.wait(min(pause_s, MAX_SLEEP_S))
 
@@ -255,15 +266,32 @@ class Runner:
         plan = self.plan
         value = self._store.get(plan.key)
         now_ms = self._store._backend.date_ms()  # after the read, whose fence has brought this member up to date
+        self._joined_ms = min(self._joined_ms or now_ms, now_ms)
         if value is None:
             self._store.compare_and_set(plan.key, None, Record(now_ms, "new").encode())
             return 0.0
         last = Record.decode(plan.key, value)
         if last.state == "running":
             return self._compete(value, replace(last, attempt=last.attempt + 1))
-        if (due_ms := plan.due(last.due_ms, now_ms)) is not None:
+        if last.due_ms > now_ms + CORRECTION_MS:
+            self._begin_again(value, last, now_ms)
+            return RETRY_S
+        after_ms = last.due_ms
+        if last.state != "new" and not plan.has_instant(after_ms):
+            after_ms = max(after_ms, self._joined_ms)  # moving "03:00" to "04:00" at noon must not repeat today's run
+        if (due_ms := plan.due(after_ms, now_ms)) is not None:
             return self._compete(value, Record(due_ms, "running", attempt=1))
-        return (plan.timetable(max(last.due_ms, now_ms)) - now_ms) / 1000
+        return (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
+
+    def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
+        """Drop a record from the future, which would block all runs until then."""
+        if self._replace(seen, Record(now_ms, "new")):
+            logger.warning(
+                "schedule %r begins again: its record is of %s, but the group's date is now %s",
+                self.plan.name,
+                date_of(last.due_ms, self.plan.zone),
+                date_of(now_ms, self.plan.zone),
+            )
 
     def _compete(self, seen: bytes, wanted: Record) -> float:
         """Start the attempt `wanted` if the lock is free and the record still equals `seen`."""
@@ -355,6 +383,8 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 
 def takes_run(function: Callable[..., Any]) -> bool:
     """Whether `function` requires an argument. Refuses one that cannot be called with none or one."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise InvalidArgument("function: calling a generator function runs none of its code", field="function")
     for arguments in ((), (None,)):
         with contextlib.suppress(TypeError, ValueError):
             inspect.signature(function).bind(*arguments)

@@ -7,6 +7,7 @@ store, and never half of a transaction. Callers hold a proxy that passes attribu
 from __future__ import annotations
 
 import copy
+import dataclasses
 import logging
 import threading
 import time
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from tenure.coordinator import commands, forks
 from tenure.coordinator.services.settings_models import builder_of
-from tenure.errors import Closed, Compacted, Conflict, InvalidArgument, TenureError
+from tenure.errors import Closed, Compacted, Conflict, InvalidArgument, MemberFailed, TenureError, Timeout
 
 if TYPE_CHECKING:
     from tenure.coordinator.services.store_calls import StoreCalls
@@ -24,6 +25,7 @@ __all__ = ["Feed"]
 logger = logging.getLogger("tenure.settings")
 
 RETRY_S = 0.05
+CHILD_WAIT_S = 1.0  # the longest that the first read of a field waits in a forked child
 WARNING_INTERVAL_S = 60.0
 
 
@@ -39,12 +41,13 @@ class Feed:
     def __init__(self, store: StoreCalls, prefix: bytes, model: type) -> None:
         self._store = store
         self._prefix = prefix
+        self._name = prefix.decode(errors="replace")
         self._build = builder_of(model)
         self._starting = forks.PerProcess(threading.Lock)
         self._values: dict[str, bytes] | None = None
         self.current: Any = None
         self.process: forks.Process | None = None
-        self.proxy = proxy_of(self)
+        self.proxy = proxy_of(self, model)
 
     def start(self, timeout_s: float | None = None) -> None:
         """Read the settings and start this process's thread, unless that is done."""
@@ -54,10 +57,21 @@ class Feed:
         with self._starting.get():
             if self.process is not forks.process:
                 self._publish(values)
-                threading.Thread(
-                    target=self._follow, args=(version, forks.process), name="tenure-settings", daemon=True
-                ).start()
-                self.process = forks.process
+                self._start_thread(version)
+
+    def resume(self) -> None:
+        """`start` in a forked child. If the group does not answer, the child has its parent's values until it does."""
+        try:
+            self.start(CHILD_WAIT_S)
+        except (Timeout, Closed, MemberFailed):
+            with self._starting.get():
+                if self.process is not forks.process:
+                    self._start_thread(None)
+
+    def _start_thread(self, version: int | None) -> None:
+        process = forks.process
+        threading.Thread(target=self._follow, args=(version, process), name="tenure-settings", daemon=True).start()
+        self.process = process
 
     def _read(self, timeout_s: float | None) -> tuple[dict[str, bytes], int]:
         deadline, skip = commands.deadline_of(timeout_s), len(self._prefix)
@@ -75,7 +89,7 @@ class Feed:
         try:
             self.current = self._build(values)
         except Exception as error:  # the model's own validation may raise anything
-            problem = f"the settings below {self._prefix.decode(errors='replace')!r} are invalid: {error}"
+            problem = f"the settings below {self._name!r} are invalid: {error}"
             if self.current is None:
                 raise InvalidArgument(problem, field="model") from error
             logger.error("%s; the last valid settings stay in use", problem)
@@ -86,11 +100,12 @@ class Feed:
         self._publish(values)
         return version
 
-    def _follow(self, version: int, process: forks.Process) -> None:
-        interrupted, quiet_until = False, 0.0
+    def _follow(self, version: int | None, process: forks.Process) -> None:
+        """`version` is the state that `current` shows; None if that has to be read first."""
+        quiet_until = 0.0
         while process is forks.process:  # under gevent, a thread survives a fork
             try:
-                if interrupted:
+                if version is None:
                     version = self._reload()
                 for change in self._store.watch(self._prefix, after=version):
                     if process is not forks.process:
@@ -99,21 +114,31 @@ class Feed:
                         version = self._reload()
             except Compacted:
                 pass
-            except Closed:
-                return
-            except TenureError as error:
+            except Exception as error:  # also `Closed`, with which a watch of a shared store ends in a long takeover
+                if self._store_is_closed():
+                    return
                 if time.monotonic() >= quiet_until:
-                    logger.warning("the settings below %r may be out of date: %s", self._prefix, error)
+                    unexpected = not isinstance(error, TenureError)
+                    logger.warning(
+                        "the settings below %r may be out of date: %s", self._name, error, exc_info=unexpected
+                    )
                     quiet_until = time.monotonic() + WARNING_INTERVAL_S
                 time.sleep(RETRY_S)
-            interrupted = True
+            version = None
+
+    def _store_is_closed(self) -> bool:
+        try:
+            self._store._backend.check()
+        except Closed:
+            return True
+        return False
 
 
-def proxy_of(feed: Feed) -> Any:
+def proxy_of(feed: Feed, model: type) -> Any:
     """An object that stands for the newest instance. `feed` is in a closure, so no name collides with a field."""
 
     def current() -> Any:
-        feed.start()
+        feed.resume()
         return feed.current
 
     class Settings:
@@ -122,7 +147,7 @@ def proxy_of(feed: Feed) -> Any:
 
         def __getattribute__(self, name: str) -> Any:
             if feed.process is not forks.process:
-                feed.start()
+                feed.resume()
             return getattr(feed.current, name)
 
         def __setattr__(self, name: str, value: object) -> NoReturn:
@@ -137,4 +162,6 @@ def proxy_of(feed: Feed) -> Any:
         def __repr__(self) -> str:
             return repr(current())
 
+    if dataclasses.is_dataclass(model):  # `asdict` and `replace` look at the type, and not at `__class__`
+        Settings.__dataclass_fields__ = model.__dataclass_fields__  # type: ignore[attr-defined]
     return Settings()

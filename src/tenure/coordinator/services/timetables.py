@@ -37,7 +37,9 @@ def instant_of(date: datetime) -> int:
 def zone_of(tz: str | tzinfo) -> tzinfo:
     """The time zone that the argument `tz` names."""
     if isinstance(tz, tzinfo):
-        return tz
+        # Attached to a date, a zone of pytz has the offset of the 19th century: Berlin is then 7 minutes off.
+        name = getattr(tz, "zone", None) if hasattr(tz, "localize") else None
+        return tz if name is None else zone_of(name)
     try:
         return UTC if tz == "UTC" else ZoneInfo(tz)
     except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
