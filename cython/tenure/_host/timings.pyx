@@ -1,5 +1,7 @@
 """Records a member's latencies and lease lapses. The Raft core does not say why a lease ended, so the cause is read from
 its state right afterwards.
+
+A leader that crashes takes its records with it. So its successor records the time between the two leases, too.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -8,13 +10,15 @@ from libc.string cimport memset
 from tenure._core.lease cimport lease_expiry_ns
 from tenure._host.gauges cimport MemberGauges, gauge_add, gauge_get, gauge_set, gauges_copy
 from tenure._raft.state cimport Raft
-from tenure._raft.types cimport LEADER, OK
+from tenure._raft.types cimport CANDIDATE, LEADER, OK
 
 cdef enum Cause:
     NO_QUORUM, PAUSED, CLOCK, FAILED, STATE_MACHINE, DISK, TRANSFER, NEWER_TERM, STEPPED_DOWN, MEMBERSHIP
+    LEADER_LOST, HANDED_OVER
 
 cdef tuple CAUSES = (
-    "no_quorum", "paused", "clock", "failed", "state_machine", "disk", "transfer", "newer_term", "stepped_down", "membership")
+    "no_quorum", "paused", "clock", "failed", "state_machine", "disk", "transfer", "newer_term", "stepped_down", "membership",
+    "leader_lost", "handed_over")
 
 cdef int64_t[HISTOGRAM_BOUNDS] BOUNDS_NS
 BOUNDS_NS = [digit * 10 ** power for power in list(range(4, 11)) for digit in (1, 2, 5)][:HISTOGRAM_BOUNDS]
@@ -53,15 +57,23 @@ cdef Cause cause_of_withdrawal(const History* h, const Raft* r, bint stalled) no
     return MEMBERSHIP if r.role == LEADER else STEPPED_DOWN
 
 
-cdef void begin_lapse(History* h, Cause cause, int64_t began_ns) noexcept nogil:
+cdef void begin_lapse(History* h, Cause cause, uint64_t term, int64_t began_ns) noexcept nogil:
     cdef Lapse lapse
     memset(&lapse, 0, sizeof(lapse))
     lapse.began_ns = began_ns
     lapse.cause = cause
-    lapse.term = h.lease_term
+    lapse.term = term
     h.open_lapse = &h.lapses[gauge_get(&h.lapse_count) % LAPSE_SLOTS]
     gauges_copy(h.open_lapse, &lapse, sizeof(lapse))
     gauge_add(&h.lapse_count, 1)
+
+
+cdef bint succeeds_another(const History* h, const Raft* r) noexcept nogil:
+    """Whether this member is taking over from the leader that it heard last, and has not recorded that yet."""
+    cdef uint64_t count = gauge_get(&h.lapse_count)
+    if not (r.role == LEADER or (r.role == CANDIDATE and r.release_term != 0)) or r.config.promise_ns == 0:
+        return False
+    return r.time.term > (gauge_get(&h.lapses[(count - 1) % LAPSE_SLOTS].term) if count else 0)
 
 
 cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil:
@@ -71,12 +83,14 @@ cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, b
     if h.expiry_ns != 0:
         if h.expiry_ns <= now_ns and not valid:
             gauge_add(&gauges.lapses_deadline, 1)
-            begin_lapse(h, cause_of_expiry(h, r, now_ns), max(h.expiry_ns, expiry_ns))
+            begin_lapse(h, cause_of_expiry(h, r, now_ns), h.lease_term, max(h.expiry_ns, expiry_ns))
         elif not valid:
             gauge_add(&gauges.lapses_withdrawn, 1)
-            begin_lapse(h, cause_of_withdrawal(h, r, stalled), now_ns)
+            begin_lapse(h, cause_of_withdrawal(h, r, stalled), h.lease_term, now_ns)
         elif expiry_ns > h.expiry_ns:
             gauge_add(&gauges.lease_renewals, 1)
+    elif h.open_lapse == NULL and succeeds_another(h, r):
+        begin_lapse(h, LEADER_LOST if r.role == LEADER else HANDED_OVER, r.time.term, r.time.heard_ns)
     if h.open_lapse != NULL and (valid or (r.lead != 0 and r.lead != r.config.id)):
         gauge_set(&h.open_lapse.next_leader, r.lead)
         gauge_set(&h.open_lapse.ended_ns, now_ns)

@@ -29,6 +29,7 @@ REUSE_S = 0.5  # an answer serves all viewers for this long
 WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
+SUCCESSIONS = ("leader_lost", "handed_over")  # the causes of lapses that a new leader records
 NO_ADDRESS = "Its admin address is not known here. Its own page has its numbers."
 
 
@@ -111,6 +112,7 @@ class GroupView:
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
             "problems": [*stopped, *notices, *unreachable_lines(reports), *silent],
+            "lapses": lapses_of_group(reports),
         }
 
     def _refresh(self, addresses: set[str]) -> dict[str, RemoteReport]:
@@ -128,3 +130,21 @@ class GroupView:
             return client_tls(config.authority_file)  # read each time, since the file may be replaced
         self._system_tls = self._system_tls or ssl.create_default_context()
         return self._system_tls
+
+
+def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The lapses that the members report, the newest first. `holder` had the lease; None if that is not known.
+
+    A change of leader may be reported twice. The former leader knows why its lease ended, and its successor knows when
+    the group had a lease again.
+    """
+    found = [one | {"holder": report["member_id"]} for report in reports for one in report.get("lapses", ())]
+    lapses = [one for one in found if one["cause"] not in SUCCESSIONS]
+    last_of_term = {one["term"]: one for one in lapses if one["next_leader"] != one["holder"]}
+    for succession in (one for one in found if one["cause"] in SUCCESSIONS):
+        if own := last_of_term.get(succession["term"]):
+            own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
+            own["quorum_reads"] += succession["quorum_reads"]
+        else:
+            lapses.append(succession | {"holder": None})
+    return sorted(lapses, key=lambda one: one["ago_s"])

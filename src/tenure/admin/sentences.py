@@ -30,6 +30,8 @@ LAPSE_REASONS = {
     "newer_term": "The member learnt of a newer election.",
     "stepped_down": "The member gave up leadership.",
     "membership": "The voters of the group changed.",
+    "leader_lost": "The leader fell silent: it crashed, was paused or was cut off. Another member was elected.",
+    "handed_over": "The leader handed leadership over, as it does when it is stopped or asked to.",
 }
 
 

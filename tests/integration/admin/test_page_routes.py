@@ -137,6 +137,21 @@ def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
     assert ask(without_token, "/status")[1]["locks_held"] == 0
 
 
+def test_a_change_of_leader_is_one_lapse_and_outlasts_the_former_leader(cluster, endpoints):
+    old = cluster.wait_for_leader()
+    new, term = old % 3 + 1, cluster.engines[old].status().term
+    cluster.stores[new].increment("n")  # by now, the leader of a new group tells its time, from which a lapse is dated
+    cluster.engines[old].transfer_leadership(new)
+
+    def told():
+        lapses = [one for one in ask(endpoints[new], "/page/group")[1]["lapses"] if one["term"] == term]
+        return [(one["holder"], one["cause"], one["next_leader"]) for one in lapses]
+
+    wait_until(lambda: told() == [(old, "transfer", new)], "both members' records are one")
+    endpoints[old].close()
+    wait_until(lambda: told() == [(None, "handed_over", new)], "the successor's record remains")
+
+
 def test_an_admin_address_that_hangs_or_misleads_gives_no_report(cluster, without_token):
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         admins = {2: f"127.0.0.1:{hanging.getsockname()[1]}", 3: f"127.0.0.1:{without_token.port}"}

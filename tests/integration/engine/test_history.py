@@ -10,8 +10,9 @@ import time
 from bisect import bisect_left
 
 import pytest
-from tests.integration.cli.processes import environment, wait_until
+from tests.integration.cli.processes import FAST, environment, wait_until
 
+from tenure._core.clock import now_ns
 from tenure.config import Config
 from tenure.errors import Timeout
 from tenure.testing import Cluster
@@ -62,6 +63,22 @@ def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
         with pytest.raises(Timeout):
             leader.lease_read(timeout=0.2)
         assert [(one["quorum_reads"], one["ended_ns"]) for one in lapses(leader, "no_quorum")] == [(1, 0)]
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize(("graceful", "cause"), [(False, "leader_lost"), (True, "handed_over")])
+def test_the_successor_remembers_the_lapse_of_a_leader_that_is_gone(graceful, cause):
+    with Cluster(config=Config(**FAST)) as cluster:
+        old = cluster.wait_for_leader()
+        for store in cluster.stores.values():
+            store.increment("n")
+        term, stopped_ns = cluster.engines[old].status().term, now_ns()
+        cluster.stop(old, graceful=graceful)
+        new = cluster.engines[cluster.wait_for_leader()]
+        wait_until(lambda: new.history()["lapses"][-1]["ended_ns"], "the end of the lapse")
+        (lapse,) = new.history()["lapses"]
+    assert (lapse["cause"], lapse["term"], lapse["next_leader"]) == (cause, term, new.member_id)
+    assert stopped_ns - 1e9 < lapse["began_ns"] < lapse["ended_ns"] < now_ns()
 
 
 PAUSE = """

@@ -1,6 +1,6 @@
 // The summary, the members and the lease. The report of a member of an older release lacks some fields.
 
-import { bars, bytes, counted, duration, element, meter, number, show } from "./elements.js";
+import { bars, bytes, counted, duration, element, meter, show } from "./elements.js";
 
 const LEASE_SAMPLES = 60;
 const LAPSES_SHOWN = 5;
@@ -12,19 +12,20 @@ const ROLES = {
   candidate: ["warn", "standing for election"],
 };
 const leaseSamples = [];
+let committedBefore = null; // at the last update: the reports of one update are of different instants, and cannot be compared
 
 export function showGroup(group) {
   const own = group.members.find((member) => member.id === group.member_id).report;
   const reports = group.members.flatMap((member) => member.report ?? []);
   const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader" && !report.overdue);
-  const committed = Math.max(...reports.map((report) => report.commit_index ?? 0));
   document.title = `${own.cluster} · tenure`;
   show("cluster", own.cluster);
   show("source", `Served by member ${own.member_id}, and updated every second.`);
   summarize(own, group);
-  show("members", group.members.map((member) => memberCard(member, own, committed)));
+  show("members", group.members.map((member) => memberCard(member, own)));
+  committedBefore = Math.max(...reports.map((report) => report.commit_index ?? 0));
   showLease(own, leader);
-  showLapses(reports);
+  showLapses(group.lapses);
 }
 
 export function showSummary(tone, headline, detail, problems = []) {
@@ -47,10 +48,10 @@ function summarize(own, { members, problems }) {
   }
 }
 
-function memberCard(member, own, committed) {
+function memberCard(member, own) {
   const [tone, role] = roleOf(member, own);
   const name = element("h2", `Member ${member.id}`, member.id === own.member_id && element("span.note", " (this one)"));
-  const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report, committed) : [])];
+  const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report) : [])];
   return element(
     "article.card",
     element("div.spread", name, element(`span.badge.${tone}`, role)),
@@ -69,13 +70,16 @@ function roleOf({ id, report, learner, admin }, own) {
   return ROLES[report.state] ?? ["bad", report.state];
 }
 
-function* factsOf(report, committed) {
+function* factsOf(report) {
   const { memory, disk } = report;
   const usage = (text, share) => [[text, meter(share)], share > 0.9 ? "warn" : ""];
   yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
   if (!memory) return;
-  yield ["Applied", `${number(report.applied_index)} of the group’s ${number(Math.max(committed, report.applied_index))} log entries`];
-  if (disk) yield ["Log", `${bytes(disk.log_bytes)} reserved, ${disk.snapshot_bytes ? `${bytes(disk.snapshot_bytes)} in snapshots` : "no snapshot yet"}`];
+  yield ["Data", ...dataOf(report)];
+  if (disk) {
+    const snapshots = disk.snapshot_bytes ? `snapshots ${bytes(disk.snapshot_bytes)}` : "no snapshot yet";
+    yield ["Files", [`log ${bytes(disk.log_bytes)}`, element("span.note", " with its reserved space"), `, ${snapshots}`]];
+  }
   yield ["Memory", ...usage(`process uses ${bytes(memory.resident_bytes)} of ${bytes(memory.limit_bytes)}`, memory.resident_bytes / memory.limit_bytes)];
   if (disk) {
     const full = 1 - disk.free_bytes / disk.size_bytes;
@@ -86,6 +90,14 @@ function* factsOf(report, committed) {
     const when = left > 0 ? `expires in ${duration(left)}` : "has expired";
     yield ["Certificate", `${file.split("/").at(-1)} ${when}`, left < CERTIFICATE_WARNING_S ? "bad" : ""];
   }
+}
+
+function dataOf({ keys, leader, applied_index, overdue }) {
+  const held = keys === undefined ? "" : `${counted(keys, "key")}, `;
+  const behind = (committedBefore ?? 0) - applied_index;
+  if (overdue) return [`${held}but this report is late`, "warn"];
+  if (behind > 0) return [`${held}${counted(behind, "batch", "batches")} of writes behind`, "warn"];
+  return leader ? [`${held}up to date`] : [`${held}possibly out of date`, "warn"];
 }
 
 function showLease(own, leader) {
@@ -113,9 +125,7 @@ function renewalRate(before, now) {
   return rate > 0 ? `, renewed ${counted(rate, "time")} a second` : "";
 }
 
-function showLapses(reports) {
-  const lapses = reports.flatMap((report) => (report.lapses ?? []).map((lapse) => ({ ...lapse, member: report.member_id })));
-  lapses.sort((a, b) => a.ago_s - b.ago_s);
+function showLapses(lapses) {
   show(
     "lapses",
     lapses.length
@@ -124,16 +134,18 @@ function showLapses(reports) {
   );
 }
 
-function lapseStory(lapse) {
-  const lasted = duration(lapse.duration_s);
+function lapseStory({ ago_s, duration_s, holder, next_leader, reason, quorum_reads }) {
+  const lasted = duration(duration_s);
   let outcome = `No new lease or leader for ${lasted} so far.`;
-  if (lapse.next_leader === lapse.member) outcome = `It had the lease back after ${lasted}.`;
-  else if (lapse.next_leader) outcome = `${lasted} later it knew member ${lapse.next_leader} as the new leader.`;
-  const time = new Date(Date.now() - 1000 * lapse.ago_s).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  if (next_leader && next_leader === holder) outcome = `It had the lease back after ${lasted}.`;
+  else if (next_leader) outcome = `After ${lasted}, member ${next_leader} was the leader.`;
+  const reads = quorum_reads ? `Meanwhile ${counted(quorum_reads, "read")} asked a quorum instead.` : "No read asked a quorum in its place.";
+  const time = new Date(Date.now() - 1000 * ago_s).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  const what = `${duration(Math.ceil(ago_s))} ago, ${holder ? `member ${holder}’s` : "the"} lease ended`;
   return element(
-    lapse.next_leader ? "li" : "li.bad",
-    element("p", element("strong", `${duration(Math.ceil(lapse.ago_s))} ago, member ${lapse.member}`), element("span.note", ` · ${time}`)),
-    element("p", lapse.reason),
-    element("p.note", `${outcome} Meanwhile ${counted(lapse.quorum_reads, "read")} asked a quorum instead.`),
+    next_leader ? "li" : "li.bad",
+    element("p", element("strong", what), element("span.note", ` · ${time}`)),
+    element("p", reason),
+    element("p.note", `${outcome} ${reads}`),
   );
 }
