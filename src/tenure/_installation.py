@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib.util import find_spec
 
-__all__ = ["has_compiled_core", "require_compiled_core"]
+__all__ = ["NO_CORE", "has_compiled_core", "require_compiled_core"]
 
 NO_CORE = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "

@@ -2,9 +2,12 @@
 
 import sys
 
+from tenure._installation import NO_CORE, has_compiled_core
+
 __all__ = ["main"]
 
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE; 1 to 3 are results of `check-history`
+CLIENT_COMMANDS = "The commands `get`, `set`, `keys`, `watch` and `locks` work here, too."
 
 
 def main() -> None:
@@ -18,4 +21,10 @@ def main() -> None:
         sys.exit(EXIT_MISSING_EXTRA)
     from tenure.cli.app import app
 
-    app(prog_name="tenure")
+    try:
+        app(prog_name="tenure")
+    except ImportError:
+        if has_compiled_core():
+            raise
+        print(f"tenure: {NO_CORE}. {CLIENT_COMMANDS}", file=sys.stderr)
+        sys.exit(EXIT_MISSING_EXTRA)

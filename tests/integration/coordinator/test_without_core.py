@@ -44,10 +44,31 @@ tenure.open("data")
 """
 
 
-@pytest.mark.uninstrumented
-def test_a_client_works_and_open_says_how_to_get_a_member(tmp_path):
+@pytest.fixture
+def python_files(tmp_path):
     ignored = shutil.ignore_patterns("*.so", "__pycache__")
     shutil.copytree(Path(tenure.__file__).parent, tmp_path / "tenure", ignore=ignored)
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.usefixtures("python_files")
+def test_the_shell_reads_keys_and_other_commands_say_how_to_get_a_member(tmp_path):
+    def run(*arguments):
+        command = [sys.executable, "-E", "-m", "tenure.cli", *arguments]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+        member["a"] = b"1"
+        assert run("get", "a", "--redis", member.engine.redis_address).stdout == "1\n"
+    for command in ("demo", "serve"):
+        ran = run(command)
+        assert ran.returncode == 69
+        assert ran.stderr.startswith("tenure: this installation of tenure has no compiled core")
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.usefixtures("python_files")
+def test_a_client_works_and_open_says_how_to_get_a_member(tmp_path):
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
         command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address]
         ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
