@@ -70,23 +70,23 @@ class MemberControl:
         """Return the invitation for a joining host, with the membership."""
         return {**self._cluster(), "membership": self.members()}
 
-    def change_members(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+    def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Add, promote, demote or remove; returns the membership that the change made."""
         changes, admins = wire.changes_of(request)
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
             logger.info(
                 "%s asks for: %s",
-                client,
+                who,
                 ", ".join(f"{one.change} {one.id}" for one in changes),
-                extra={"event": "change_asked", "member": self._engine.member_id, "who": client},
+                extra={"event": "change_asked", "member": self._engine.member_id, "who": who},
             )
             made = change(engine, changes, timeout)
         with self._lock:
             self._admins |= admins
         return wire.membership_json(made, self.admins)
 
-    def transfer_leader(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+    def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Transfer leadership, and report the new leader."""
         wire.fields(request, "target", "timeout_s")
         target, timeout = wire.target_of(request), wire.timeout_of(request)
@@ -94,19 +94,19 @@ class MemberControl:
             return {"leader": target}  # the target already leads
         with self._slot():
             logger.info(
-                "%s asks to transfer leadership to: %s",
-                client,
+                "%s asks to transfer leadership; target: %s",
+                who,
                 target or "any",
-                extra={"event": "transfer_asked", "member": self._engine.member_id, "who": client},
+                extra={"event": "transfer_asked", "member": self._engine.member_id, "who": who},
             )
             return {"leader": self._engine.transfer_leadership(target, timeout=timeout)}
 
-    def take_snapshot(self, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+    def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Take a snapshot of this member's state; returns the index that it covers."""
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
-            logger.info("%s asks for a snapshot", client, extra={"event": "snapshot_asked", "who": client})
+            logger.info("%s asks for a snapshot", who, extra={"event": "snapshot_asked", "who": who})
             return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
 
     @property

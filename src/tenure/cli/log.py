@@ -238,7 +238,7 @@ def lines_of(verdict: Verdict) -> Iterator[str]:
             use = "" if snapshot["joins"] else ", does not connect to the log"
             yield f"{snapshot['name']}: index {snapshot['index']}, {snapshot['size']} bytes{use}"
     for group, found in verdict.groups.items():
-        behind = "" if found["snapshot"] is None else f" behind snapshot {found['snapshot']['index']}"
+        behind = "" if found["snapshot"] is None else f" after snapshot {found['snapshot']['index']}"
         first, last = found["first_index"], found["last_index"]
         entries = "no entries" if last is None else f"entries {first}-{last}"
         yield f"group {group}: {entries}{behind}, term {found['term']}, vote {found['vote']}, commit {found['commit']}"

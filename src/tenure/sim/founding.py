@@ -51,7 +51,7 @@ class Member(NamedTuple):
     lost: bool = False
     log: Log | None = None
     role: int = FOLLOWER
-    incarnation: int = 0  # counts lost disks; peers see it only in the nonce of a founding vote
+    life: int = 0  # counts lost disks; peers see it only in the nonce of a founding vote
 
     @property
     def blank(self) -> bool:
@@ -66,7 +66,7 @@ class Message(NamedTuple):
     from_: int
     to: int
     term: int
-    incarnation: int = 0  # of the candidate
+    life: int = 0  # of the candidate
     log: Log | None = None
 
 
@@ -129,7 +129,7 @@ class Rules:
             if member.role != FOLLOWER:
                 yield f"{at + 1} crashes", changed(state, at, member._replace(role=FOLLOWER))
             if state.disks_lost < self.disks:
-                lost = changed(state, at, Member(incarnation=member.incarnation + 1))
+                lost = changed(state, at, Member(life=member.life + 1))
                 yield f"{at + 1} loses its disk", lost._replace(disks_lost=state.disks_lost + 1)
             if member.term < self.terms:
                 yield from self.stand(state, at)
@@ -145,9 +145,7 @@ class Rules:
             return
         term = me.term + 1
         asked = [
-            Message("ask", at, to, term, me.incarnation if me.log is None else 0, me.log)
-            for to in range(MEMBERS)
-            if to != at
+            Message("ask", at, to, term, me.life if me.log is None else 0, me.log) for to in range(MEMBERS) if to != at
         ]
         yield (
             f"{at + 1} stands in term {term}",
@@ -164,11 +162,11 @@ class Rules:
             one.from_
             for one in state.messages
             if (one.kind, one.to, one.term) == ("vote", at, me.term)
-            and (not founding or one.incarnation == me.incarnation or "echo" in self.without)
+            and (not founding or one.life == me.life or "echo" in self.without)
         }
         if len(votes) + 1 < (MEMBERS if founding and "all" not in self.without else MAJORITY):
             return
-        log = Log((at, me.term, me.incarnation) if me.log is None else me.log.group, me.term)
+        log = Log((at, me.term, me.life) if me.log is None else me.log.group, me.term)
         sent = [Message("append", at, to, me.term, log=log) for to in range(MEMBERS) if to != at]
         yield f"{at + 1} leads term {me.term}", changed(state, at, me._replace(role=LEADER, log=log), *sent)
 
@@ -199,13 +197,13 @@ class Rules:
         at, from_ = message.to, message.from_
         if me.log is not None:
             asking = state.members[from_]
-            if asking.blank and asking.incarnation == message.incarnation and "blank" not in self.without:
+            if asking.blank and asking.life == message.life and "blank" not in self.without:
                 return changed(state, from_, asking._replace(lost=True, role=FOLLOWER))
             return state
         if me.lost or message.term <= me.term:
             return state
         me = me._replace(term=message.term, vote=from_, voted=True, role=FOLLOWER)
-        return changed(state, at, me, Message("vote", at, from_, message.term, message.incarnation))
+        return changed(state, at, me, Message("vote", at, from_, message.term, message.life))
 
     def takes_part(self, me: Member) -> bool:
         """Whether the member may take part in a group that has entries."""

@@ -175,7 +175,7 @@ def test_a_lost_segment_is_missed_whichever_it_is(open_log, folder):
         path.write_bytes(data)
     for path in paths:
         path.unlink()
-    with pytest.raises(errors.StorageError, match="whole"):
+    with pytest.raises(errors.StorageError, match="not a complete"):
         open_log()
 
 

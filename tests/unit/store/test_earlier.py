@@ -95,9 +95,9 @@ def test_a_store_is_carried_over_by_a_dump():
     assert copy.get(b"a") == b"1"
     with pytest.raises(RuntimeError, match="no dump is open"):
         machine.read_dump()
-    with pytest.raises(ValueError, match="sound"):
+    with pytest.raises(ValueError, match="incomplete or damaged"):
         copy.load([b"no dump at all, whatever it may be"])
-    with pytest.raises(ValueError, match="sound"):
+    with pytest.raises(ValueError, match="incomplete or damaged"):
         copy.load(pieces[:-1])
     assert copy.get(b"a") == b"1"
 
