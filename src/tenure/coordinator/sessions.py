@@ -6,9 +6,9 @@ request also carries the lowest number that the session still waits for, and the
 
 from __future__ import annotations
 
+import math
 import secrets
 import threading
-from collections import deque
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -27,14 +27,14 @@ UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
 class Session:
-    """The requests of one process, or of a part of it. Any thread."""
+    """The requests of one process, or of a part of it. Any thread, and a signal handler that interrupts a call."""
 
     def __init__(self) -> None:
         self._id = secrets.randbits(64)
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._last = 0
-        self._open: dict[int, None] = {}  # in order
-        self._given_up: deque[tuple[float, int]] = deque()
+        self._oldest = 1  # no earlier number is open
+        self._open: dict[int, float] = {}  # until when each request may arrive at a member
 
     @contextmanager
     def numbered(self, request: bytes) -> Iterator[bytes]:
@@ -42,22 +42,23 @@ class Session:
 
         Within the block it may be sent any number of times, and takes effect only once.
         """
-        with self._lock:
-            self._last = number = self._last + 1
-            self._open[number] = None
-            while self._given_up and self._given_up[0][0] < now_s():
-                del self._open[self._given_up.popleft()[1]]
-            oldest = next(iter(self._open))
-        is_over = False
+        is_over, number = False, 0
         try:
+            with self._lock:
+                self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
+                self._open[number] = math.inf
+                oldest, now = self._oldest, now_s()
+                while self._open.get(oldest, -math.inf) < now:
+                    self._open.pop(oldest, None)
+                    oldest += 1
+                self._oldest = oldest
             yield deduplication.encode_for_client(self._id, number, oldest, request)
             is_over = True
         except Exception as error:
             is_over = not isinstance(error, OutcomeUnknown)
             raise
         finally:
-            with self._lock:
-                if is_over:
-                    del self._open[number]
-                else:
-                    self._given_up.append((now_s() + UNDER_WAY_S, number))
+            if is_over:
+                self._open.pop(number, None)
+            elif number:
+                self._open[number] = now_s() + UNDER_WAY_S

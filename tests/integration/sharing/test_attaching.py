@@ -184,6 +184,49 @@ for _ in range(3):
     assert store.holder_pid == holder.pid
 
 
+def test_a_forked_child_keeps_its_store_for_the_exit_handlers_that_it_inherits(holder, store):
+    holder.do("""
+import atexit
+atexit.register(store.increment, "exits")
+if (child := os.fork()) == 0:
+    store.increment("n")
+    sys.exit()
+os.waitpid(child, 0)
+""")
+    assert store.get_many(["n", "exits"]) == [b"1", b"1"]
+
+
+def test_a_signal_handler_may_write_at_any_instant_of_a_write(holder):
+    counts = holder.do("""
+from tenure.coordinator import sessions
+clock, handled = sessions.now_s, []
+def interrupted_clock():
+    sessions.now_s = clock
+    signal.raise_signal(signal.SIGUSR1)
+    return clock()
+signal.signal(signal.SIGUSR1, lambda *_: handled.append(store.increment("n")))
+sessions.now_s = interrupted_clock  # it is read while the write gets its number
+store.increment("n"), handled
+""")
+    assert counts == (2, [1])
+
+
+def test_the_timeout_error_of_an_alarm_ends_a_call(holder, store):
+    with store.lock("job", ttl=100):
+        ending = holder.do("""
+def give_up(*_):
+    raise TimeoutError("the alarm")
+signal.signal(signal.SIGALRM, give_up)
+try:
+    signal.setitimer(signal.ITIMER_REAL, 0.1)
+    store.lock("job", timeout=5).__enter__()
+except TimeoutError as error:
+    ending = str(error)
+ending
+""")
+    assert ending == "the alarm"
+
+
 def test_a10_the_socket_alone_serves_every_kind_of_read(directory, monkeypatch):
     monkeypatch.setattr(attachment, "map_store", lambda *arguments: None)
     with tenure.open(directory, shared=True) as store:

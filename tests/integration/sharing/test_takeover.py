@@ -17,11 +17,17 @@ from tests.integration.sharing.workers import OPEN, keepers, until
 from tests.ports import free_addresses
 
 import tenure
+from tenure.coordinator.sharing import link
 from tenure.errors import Timeout
 
 pytestmark = pytest.mark.timeout(120)
 
 AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
+
+
+def stop(process):
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
 
 
 def next_holder(store, former):
@@ -95,6 +101,32 @@ def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_argumen
         with tenure.connect(store.engine.redis_address, password="x") as client:
             assert client.increment("n") == 2
         assert store.holder_pid == keeper
+
+
+def test_a_new_process_leaves_the_takeover_to_one_that_knows_the_arguments(holder, worker, directory, monkeypatch):
+    monkeypatch.setattr(link, "YIELD_S", 100)
+    attached = worker()
+    attached.do(OPEN)
+    stop(attached)
+    holder.finish()
+    threading.Timer(0.3, attached.send_signal, [signal.SIGCONT]).start()
+    with tenure.open(directory, shared=True) as store:
+        assert [store.holder_pid] == keepers(directory)
+        tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40)).close()
+
+
+def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, monkeypatch):
+    monkeypatch.setattr(link, "YIELD_S", 0.1)
+    attached = worker()
+    attached.do(OPEN)
+    stop(attached)
+    holder.kill()
+    holder.wait()
+    with tenure.open(directory, shared=True) as store:
+        assert store.holder_pid == os.getpid()
+        attached.send_signal(signal.SIGCONT)
+        assert attached.do("store.increment('n')") == 1
+        attached.finish()
 
 
 def test_greenlets_start_the_keeper_too(holder, worker, directory):

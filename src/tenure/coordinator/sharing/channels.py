@@ -7,6 +7,7 @@ an error when the holder ends or time runs out: the reply's code says whether th
 from __future__ import annotations
 
 import asyncio
+import errno
 import select
 import socket
 import struct
@@ -48,7 +49,7 @@ class Frames:
     def _receive(self, most_bytes: int) -> None:
         data = self.socket.recv(most_bytes)
         if not data:
-            raise ConnectionError("the holder has closed the connection")
+            raise ConnectionError(errno.ECONNRESET, "the holder has closed the connection")
         self._input += data
 
     def _next_reply(self) -> tuple[int, Reply] | None:
@@ -85,7 +86,9 @@ class Channel(Frames):
                 self._send(REQUEST.pack(0, GIVE_UP, self._tag), grace)
                 reply = self._wait(grace, lambda: False)
             self.broken = reply is None
-        except OSError:
+        except OSError as error:
+            if error.errno is None:  # not the socket's: a signal handler has raised it, such as an alarm's TimeoutError
+                raise
             return failure
         finally:
             if self.broken:  # also after Ctrl-C: this gives the request up
@@ -102,7 +105,7 @@ class Channel(Frames):
             if sent == len(data):
                 return
             data = memoryview(data)[sent:]
-        raise TimeoutError
+        raise TimeoutError(errno.ETIMEDOUT, "the holder does not take the request")
 
     def _wait(self, deadline: float, is_closed: Callable[[], bool]) -> Reply | None:
         while (left_s := deadline - now_s()) > 0:

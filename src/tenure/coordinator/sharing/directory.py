@@ -2,7 +2,8 @@
 
 The holder has the *claim*, an `flock` on the directory itself, from before it opens the member until after it has
 closed it. Only the process with the claim touches `member.sock`. The data has a lock of its own, which also keeps out
-processes that do not share.
+processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
+the member is about to be taken over.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import errno
 import fcntl
 import os
 import socket
+import struct
 from pathlib import Path
 
 from tenure.coordinator.sharing.descriptors import Descriptor, private
@@ -21,6 +23,7 @@ from tenure.errors import StorageError
 __all__ = ["SharedDirectory"]
 
 SOCKET = "member.sock"
+FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
 class SharedDirectory:
@@ -63,6 +66,20 @@ class SharedDirectory:
         except BlockingIOError:
             return None
         return claim
+
+    def mark_attached(self, attached: bool) -> None:
+        """Tell other processes whether this one would take the member over."""
+        self._file_lock(fcntl.F_OFD_SETLK, fcntl.F_RDLCK if attached else fcntl.F_UNLCK)
+
+    def has_attached(self) -> bool:
+        """Whether another process would take the member over."""
+        return self._file_lock(fcntl.F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
+
+    def _file_lock(self, command: int, kind: int) -> int:
+        try:
+            return int(FILE_LOCK.unpack(fcntl.fcntl(self._handle, command, FILE_LOCK.pack(kind, 0, 0, 0, 0)))[0])
+        except OSError:  # this file system has no such locks, so any process may take over
+            return fcntl.F_UNLCK
 
     def connect(self) -> socket.socket | None:
         """Connect to the holder; None if none accepts connections now."""

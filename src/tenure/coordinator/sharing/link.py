@@ -39,6 +39,7 @@ logger = logging.getLogger("tenure.sharing")
 
 POLL_S = 0.005  # while another process opens or closes the member
 RETRY_S = 0.5  # after the member could not be opened
+YIELD_S = 2.0  # for which a new process leaves a takeover to attached ones; they may all be stopped
 
 
 class Link:
@@ -65,6 +66,7 @@ class Link:
         self.users = 0
         self._arguments = arguments
         self._wants_keeper = bool(welcome)
+        self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
         self._how_to_close: dict[str, Any] = {}
@@ -81,6 +83,7 @@ class Link:
             if attachment is None:
                 time.sleep(POLL_S)
                 continue
+            self.directory.mark_attached(True)
             self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
             self._wants_keeper = True
             attachment.follow()
@@ -102,6 +105,10 @@ class Link:
         if (connection := self.directory.connect()) is not None:
             return self._attach(connection)
         if (claim := self.directory.claim()) is None:
+            self._yields_until = None
+            return None
+        if self._yields():
+            claim.close()
             return None
         arguments = self.welcome.get("arguments", self._arguments)
         if self._wants_keeper:
@@ -114,6 +121,14 @@ class Link:
         finally:
             self.opening = False
         return None
+
+    def _yields(self) -> bool:
+        """Whether to leave the takeover to attached processes. They know the arguments that this one may lack."""
+        if self.welcome or not self.directory.has_attached():
+            return False
+        if self._yields_until is None:
+            self._yields_until = time.monotonic() + YIELD_S
+        return time.monotonic() < self._yields_until
 
     def _start_keeper(self, claim: Descriptor, arguments: Mapping[str, Any]) -> Attachment | None:
         try:
@@ -145,7 +160,10 @@ class Link:
     def _release(self) -> None:
         if self._connection is not None:
             self._connection.close()
-        if self.closed and self._holder is not None and os.getpid() == self.pid:
+        if not self.closed or os.getpid() != self.pid:
+            return
+        self.directory.mark_attached(False)
+        if self._holder is not None:
             holder, self._holder = self._holder, None
             try:
                 holder.close(**self._how_to_close)
@@ -171,11 +189,12 @@ class Links:
         self.pid = os.getpid()
         self.lock = threading.RLock()
         self._links: dict[tuple[int, int], Link] = {}
-        atexit.register(self._close_all)
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             from multiprocessing.util import Finalize
 
-            Finalize(None, self._close_unless_busy, exitpriority=-100)  # its forked children skip `atexit`
+            # Its forked children skip `atexit`, or in newer versions forget their parent's handlers.
+            Finalize(None, self._close_unless_busy, exitpriority=-100)
+            atexit.register(self.close_all)
 
     def acquire(self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any]) -> Link:
         """Return the link of a directory, for one more store."""
@@ -196,9 +215,10 @@ class Links:
 
     def _close_unless_busy(self) -> None:
         if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
-            self._close_all()
+            self.close_all()
 
-    def _close_all(self) -> None:
+    def close_all(self) -> None:
+        """Detach from every member, at the end of the process."""
         if os.getpid() == self.pid:
             background.close_all()  # in a child process, this handler can run before theirs
             for link in list(self._links.values()):
@@ -206,6 +226,8 @@ class Links:
 
 
 links = forks.PerProcess(Links)
+# Registered now, so that a forked child closes its stores after the exit handlers that it inherits.
+atexit.register(lambda: links.get().close_all())
 
 
 def links_of_process() -> Links:
