@@ -7,7 +7,8 @@ processes that may read the whole store can connect. A connection carries any nu
     reply      ReplyHead, then `size` bytes: the store's answer
 
 Each request gets one reply with its tag. Time limits are the client's: it sends GIVE_UP, and the reply says whether the
-request may still take effect. The end of a connection gives up all its requests. Only the loop thread runs this code.
+request may still take effect. The end of a connection gives up all its requests. Only the loop thread runs this code,
+except for `exchange`, which is the client's.
 """
 
 cimport cython
@@ -57,11 +58,20 @@ cdef extern from * nogil:
     int receive_descriptor(int door) noexcept       # -1: none has arrived, or this process has too many
 
 
+cdef extern from "<poll.h>" nogil:
+    const short POLLIN
+    struct pollfd:
+        int fd
+        short events
+    int poll(pollfd* fds, unsigned long count, int timeout_ms) noexcept
+
+
 cdef enum:
     KIND_CALL = 1
     KIND_FENCE = 2
     KIND_GIVE_UP = 3
     READ_BYTES = 1 << 14
+    FIRST_BYTES = 1 << 10       # of a reply; most are shorter
     KEPT_BYTES = 1 << 17        # an empty buffer above this size is freed
 
 CALL = KIND_CALL
@@ -364,3 +374,22 @@ cdef class LocalFrontEnd(FrontEnd):
         calls.end = end
         calls.free = release
         return 0
+
+
+def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
+    """Send a request and wait for its reply, releasing the GIL only once: busy threads delay each return to it.
+
+    Returns how many bytes were sent, and those that have arrived. It stops at the first obstacle, such as a signal or an
+    error, and the caller continues from there.
+    """
+    cdef const char* data = frame
+    cdef ssize_t size = len(frame), sent, received = 0
+    cdef char room[FIRST_BYTES]
+    cdef pollfd readable
+    readable.fd = fd
+    readable.events = POLLIN
+    with nogil:
+        sent = send(fd, data, size, MSG_DONTWAIT | MSG_NOSIGNAL)
+        if sent == size and poll(&readable, 1, wait_ms) > 0:
+            received = recv(fd, room, FIRST_BYTES, MSG_DONTWAIT)
+    return max(sent, 0), room[:max(received, 0)]

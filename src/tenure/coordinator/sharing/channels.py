@@ -14,9 +14,10 @@ import struct
 import weakref
 from typing import TYPE_CHECKING, TypeAlias
 
-from tenure._host.local_front import GIVE_UP
+from tenure._host.local_front import GIVE_UP, exchange
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.sharing.descriptors import hang_up
+from tenure.engine.greenlets import gevent_monkey
 from tenure.engine.outcome import Code
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ REQUEST = struct.Struct("=IIQ")
 REPLY = struct.Struct("=IiQQQ")
 NOT_SENT: Reply = (Code.CLOSED, 0, 0, b"")
 LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
-FIRST_BYTES, MORE_BYTES = 448, 1 << 16  # to read at once; Python allocates the smaller size much faster
+READ_BYTES = 1 << 16
 STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
 GRACE_S = 0.25  # for the reply to GIVE_UP
 
@@ -46,8 +47,8 @@ class Frames:
         self._tag = 0
         weakref.finalize(self, connection.close).atexit = False  # only then is it certain that no thread uses it
 
-    def _receive(self, most_bytes: int) -> None:
-        data = self.socket.recv(most_bytes)
+    def _receive(self) -> None:
+        data = self.socket.recv(READ_BYTES)
         if not data:
             raise ConnectionError(errno.ECONNRESET, "the holder has closed the connection")
         self._input += data
@@ -75,12 +76,21 @@ class Channel(Frames):
 
     def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """Send a request and wait for its reply."""
+        if (left_s := deadline - now_s()) <= 0:
+            return NOT_SENT
         self._tag += 1
-        failure, self.broken = NOT_SENT, True
+        frame = REQUEST.pack(len(request), kind, self._tag) + request
+        wait_ms = 0 if gevent_monkey() else int(min(left_s, STEP_S) * 1000)  # greenlets must wait in Python
+        failure, self.broken = LOST, True
         try:
-            self._send(REQUEST.pack(len(request), kind, self._tag) + request, deadline)
-            failure = LOST
-            reply = self._wait(deadline, is_closed)
+            sent, arrived = exchange(self.socket.fileno(), frame, wait_ms)
+            if sent < len(frame):
+                failure = NOT_SENT
+                self._send(memoryview(frame)[sent:], deadline)
+                failure = LOST
+            self._input += arrived
+            found = self._next_reply()
+            reply = self._wait(deadline, is_closed) if found is None else found[1]
             if reply is None:
                 grace = now_s() + GRACE_S
                 self._send(REQUEST.pack(0, GIVE_UP, self._tag), grace)
@@ -110,7 +120,7 @@ class Channel(Frames):
     def _wait(self, deadline: float, is_closed: Callable[[], bool]) -> Reply | None:
         while (left_s := deadline - now_s()) > 0:
             if self._readable.poll(min(left_s, STEP_S) * 1000):
-                self._receive(MORE_BYTES if self._input else FIRST_BYTES)
+                self._receive()
                 if (found := self._next_reply()) is not None:
                     return found[1]
             elif is_closed():
@@ -186,7 +196,7 @@ class AsyncChannel(Frames):
 
     def _read(self) -> None:
         try:
-            self._receive(MORE_BYTES)
+            self._receive()
         except BlockingIOError:
             return
         except OSError:

@@ -105,16 +105,13 @@ class SocketBackend(CommandReads):
         if is_last:
             self._link.close(graceful=graceful, timeout=timeout)
 
-    def _repeatable(self, request: bytes) -> contextlib.AbstractContextManager[bytes]:
-        """A lock's request needs no number: a repetition finds the same holder."""
-        return contextlib.nullcontext(request) if locks.kind_of(request) else self.link().session.numbered(request)
-
     # ---------------------------------------------------------------------------------------------------------- threads
 
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
         """See `Backend`."""
-        with self._repeatable(request) as repeatable:
-            return Attempts(self, Call.WRITE, repeatable, timeout).run()
+        link = self.link()
+        with made_repeatable(link, request) as sent:
+            return Attempts(self, Call.WRITE, sent, timeout, link).run()
 
     def fence(self, timeout_s: float | None) -> int:
         """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
@@ -128,8 +125,9 @@ class SocketBackend(CommandReads):
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
         """See `Backend`."""
-        with self._repeatable(request) as repeatable:
-            return await Attempts(self, Call.WRITE, repeatable, timeout_s).run_for_asyncio()
+        link = self.link()
+        with made_repeatable(link, request) as sent:
+            return await Attempts(self, Call.WRITE, sent, timeout_s, link).run_for_asyncio()
 
     async def fence_for_asyncio(self, timeout_s: float | None) -> int:
         """See `fence`."""
@@ -174,6 +172,11 @@ class SocketBackend(CommandReads):
             time.sleep(attempts.failed(Code.CLOSED))
 
 
+def made_repeatable(link: Link, request: bytes) -> contextlib.AbstractContextManager[bytes]:
+    """A lock's request needs no number: a repetition finds the same holder."""
+    return contextlib.nullcontext(request) if locks.kind_of(request) else link.session.numbered(request)
+
+
 def ask_once(link: Link, call: object, timeout_s: float) -> Any:
     connection = link.directory.connect()
     if connection is None:
@@ -192,15 +195,18 @@ class Attempts:
 
     __slots__ = ("_backend", "_begun", "_call", "_in_doubt", "_request", "deadline", "link")
 
-    def __init__(self, backend: SocketBackend, call: Call, request: bytes, timeout_s: float | None) -> None:
-        self.link = link = backend.link()
+    def __init__(
+        self, backend: SocketBackend, call: Call, request: bytes, timeout_s: float | None, link: Link | None = None
+    ) -> None:
+        self.link = link = link or backend.link()
         self._backend = backend
         self._call = call
         self._request = request
         self._in_doubt = False  # an earlier attempt may have taken effect, whatever later ones are told
         self._begun = now_s()
+        if timeout_s is not None:
+            check_seconds("timeout", timeout_s)
         limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
-        check_seconds("timeout", limit_s)
         if limit_s <= 0:
             raise given_up(call)
         if len(request) > link.welcome["max_frame_bytes"]:
