@@ -382,6 +382,9 @@ cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
         if result != 0 or got == 0:
             break
         fresh = min(room, got)
+        if chunk[0] == 0 and memcmp(chunk, chunk + 1, got - 1) == 0:     # only zeros, as in most of a new segment
+            at += fresh
+            continue
         i = fresh
         while i > 0 and chunk[i - 1] == 0:
             i -= 1

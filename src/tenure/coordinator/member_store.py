@@ -7,27 +7,22 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator.coordinator import Coordinator
 from tenure.coordinator.keyvalue import KeyValue
-from tenure.engine.addresses import free_ports
-from tenure.engine.cluster_name import UNNAMED
-from tenure.engine.native import NativeEngine
-from tenure.errors import AddressUnavailable, InvalidArgument
+from tenure.coordinator.member_engine import free_addresses, open_engine
+from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from tenure.coordinator.arguments import MemberArguments
     from tenure.engine.front_ends import FrontEndFactory
+    from tenure.engine.native import NativeEngine
 
 __all__ = ["Store", "free_addresses", "open_member"]
-
-T = TypeVar("T")
-
-ATTEMPTS = 5  # another process may take a free port before the member binds it
 
 
 class Store(KeyValue):
@@ -89,34 +84,8 @@ def open_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
-    members = given.members
-    if members is not None and given.cluster is None:
-        raise InvalidArgument('cluster: a name that all its members share is needed: cluster="shop"', field="cluster")
-    member_id = 1 if given.member_id is None else given.member_id
-    for attempt in range(ATTEMPTS):
-        try:
-            engine = NativeEngine(
-                KeyValueMachine(),
-                directory=directory,
-                cluster_id=UNNAMED if given.cluster is None else given.cluster,
-                member_id=member_id,
-                members=free_addresses([member_id]) if members is None else members,
-                listen=given.listen,
-                redis=given.redis,
-                redis_listen=given.redis_listen,
-                redis_password=given.redis_password,
-                config=given.config,
-                front_ends=front_ends,
-            )
-            break
-        except AddressUnavailable as error:
-            if members is not None or error.address in (given.redis, given.redis_listen) or attempt == ATTEMPTS - 1:
-                raise
-    else:
-        raise AssertionError("the last attempt returns or raises")
+    engine = open_engine(directory, given, front_ends)
     try:
-        if engine.configuration().voters == (member_id,):
-            engine.wait_for_leader()
         store = Store(engine)
         if given.admin is not None:
             from tenure.admin.embedded import start_configured_endpoint
@@ -126,9 +95,3 @@ def open_member(
     except BaseException:
         engine.close(graceful=False)
         raise
-
-
-def free_addresses(ids: Iterable[T]) -> dict[T, str]:
-    """Return a free loopback address for each id. Another process may take it first, so be ready to retry."""
-    wanted = list(ids)
-    return {id: f"127.0.0.1:{port}" for id, port in zip(wanted, free_ports(len(wanted)), strict=True)}

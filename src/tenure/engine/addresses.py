@@ -99,8 +99,8 @@ def is_unspecified(host: str) -> bool:
 
 def free_ports(count: int) -> list[int]:
     """Loopback ports that are free now. Another process may still take one first."""
-    # The system's random source, since processes with the same seed would choose the same ports.
-    ports = random.SystemRandom().sample(PORTS, 1000)
+    # A generator of its own, since processes with the same seed would choose the same ports.
+    ports = random.Random().sample(PORTS, 1000)
     return list(itertools.islice(filter(is_free, ports), count))
 
 

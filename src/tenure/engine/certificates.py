@@ -5,7 +5,6 @@ Only the dates are read here. OpenSSL has already validated the same file.
 
 from __future__ import annotations
 
-import ssl
 import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -50,6 +49,8 @@ def sentence(path: str, expiry: float, now: float) -> str:
 
 def expiry_of(text: str) -> float | None:
     """Return the earliest expiry of the certificates in a PEM text, as Unix time, or None if there are none."""
+    import ssl  # here, so that a member without certificates starts sooner
+
     try:
         return min((not_after(ssl.PEM_cert_to_DER_cert(one)) for one in certificates(text)), default=None)
     except (ValueError, IndexError):  # OpenSSL accepts more than this parser; such a file gets no notice

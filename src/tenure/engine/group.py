@@ -14,14 +14,14 @@ from __future__ import annotations
 import contextlib
 import time
 import weakref
+from functools import cached_property
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, cast
 
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import FencedRead
 from tenure._core.lease import Lease
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
-from tenure.engine.aio import AsyncEngine
 from tenure.engine.membership import membership_of
 from tenure.engine.outcome import OK, Call, Code, failure_name, is_transient
 from tenure.engine.protocol import Membership, Notice, ProposalResult, State, Status
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from tenure._core.state_machine import NativeMachine
     from tenure._host.python.group_core import GroupCore
     from tenure.config import Config
+    from tenure.engine.aio import AsyncEngine
     from tenure.engine.lifecycle import Lifecycle
     from tenure.engine.outcome import Outcome
     from tenure.engine.pumps import Leadership
@@ -64,14 +65,12 @@ class GroupEngine:
     """One member of one group: an `Engine`, a `LeaseProvider` and a `LeaseReader`. Made by a `NativeEngine`.
 
     Attributes:
-        aio: the same calls for asyncio.
         lease_read: `lease_read(*, timeout=None)` fences a read and returns the applied index. It uses the lease if that
             is valid. Otherwise it calls `linearizable_read` and raises the same errors.
         try_lease_read: returns the applied index if the lease is valid now, else None. It never blocks or raises. The
             result does not cover requests that begin after the call.
     """
 
-    aio: AsyncEngine
     lease_read: LeaseRead
     try_lease_read: Callable[[], int | None]
 
@@ -100,9 +99,16 @@ class GroupEngine:
         self._first_attempt_ns = round(min(config.election_timeout_s, config.call_timeout_s) * 1e9)
         self.try_lease_read = core.fence.try_lease_read
         self.lease_read = FencedRead(core.fence, without_owning(self.linearizable_read)).lease_read
-        self.aio = AsyncEngine(calls)
-        aio = weakref.WeakMethod(self.aio.retire)
-        lifecycle.at_end(lambda: retire() if (retire := aio()) is not None else None)
+
+    @cached_property
+    def aio(self) -> AsyncEngine:
+        """The same calls for asyncio."""
+        from tenure.engine.aio import AsyncEngine  # importing asyncio takes a tenth of a keeper's start
+
+        made = AsyncEngine(self._calls)
+        aio = weakref.WeakMethod(made.retire)
+        self._lifecycle.at_end(lambda: retire() if (retire := aio()) is not None else None)
+        return cast("AsyncEngine", vars(self).setdefault("aio", made))  # another thread may have been faster
 
     # ------------------------------------------------------------------------------------------------------ writes
 

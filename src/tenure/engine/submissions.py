@@ -6,7 +6,6 @@ one instance, so a reference to either keeps the engine open. Thread-safe.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
 from typing import TYPE_CHECKING
@@ -123,6 +122,8 @@ class Submissions:
 
     async def end(self, *, graceful: bool, timeout_s: float | None) -> None:
         """Close without blocking the running event loop."""
+        import asyncio  # here, so that a keeper starts without it
+
         lifecycle = self._lifecycle
         if lifecycle.forked:
             return

@@ -129,6 +129,12 @@ def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, m
         attached.finish()
 
 
+def test_the_keeper_starts_without_slow_imports():
+    program = "import sys, tenure.coordinator.sharing.keeping; print(*sys.modules)"
+    modules = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True).stdout.split()
+    assert not {"asyncio", "ssl", "tenure.coordinator.keyvalue"} & set(modules)
+
+
 def test_greenlets_start_the_keeper_too(holder, worker, directory):
     pytest.importorskip("gevent", reason="no build for this interpreter")
     patched = worker()

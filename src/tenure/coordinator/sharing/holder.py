@@ -19,7 +19,7 @@ from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
 from tenure._version import __version__
 from tenure.coordinator.arguments import MemberArguments
-from tenure.coordinator.member_store import open_member
+from tenure.coordinator.member_engine import open_engine
 from tenure.coordinator.sharing.descriptors import hang_up, private, private_descriptors, private_pair
 from tenure.coordinator.sharing.messages import PROTOCOL, receive, send
 from tenure.engine.protocol import Status
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.member_store import Store
     from tenure.coordinator.sharing.descriptors import Descriptor
     from tenure.coordinator.sharing.directory import SharedDirectory
     from tenure.engine.front_ends import HostFacts
+    from tenure.engine.native import NativeEngine
 
 __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
 
@@ -71,20 +71,26 @@ class Holder:
             self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
             self._listener = stack.enter_context(private(lambda: socket.socket(socket.AF_UNIX)))
             self._listener.setblocking(False)
-            self.store = self._open()
-            stack.callback(self.store.close, graceful=False)
+            given = MemberArguments.from_plain(arguments)
+            self.engine = self._open(given)
+            stack.callback(self.engine.close, graceful=False)
+            self._endpoints = stack.enter_context(contextlib.ExitStack())
+            if given.admin is not None:
+                from tenure.admin.embedded import start_configured_endpoint
+                from tenure.coordinator.coordinator import Coordinator
+
+                self._endpoints.enter_context(start_configured_endpoint(self.engine, Coordinator(self.engine), given))
             stack.callback(directory.remove_socket)
             directory.listen(self._listener)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
             self._acceptor.start()
             self._resources = stack.pop_all()
 
-    def _open(self) -> Store:
-        arguments = MemberArguments.from_plain(self._arguments)
+    def _open(self, arguments: MemberArguments) -> NativeEngine:
         deadline = time.monotonic() + RELEASE_S
         while True:
             try:
-                return open_member(
+                return open_engine(
                     self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno()), self._export]
                 )
             except DirectoryLocked:
@@ -134,7 +140,7 @@ class Holder:
             self._forget(connection)
 
     def _welcome(self, connection: socket.socket) -> None:
-        config = self.store.engine.config
+        config = self.engine.config
         welcome = {
             "protocol": PROTOCOL,
             "version": __version__,
@@ -159,18 +165,19 @@ class Holder:
                 one.close()
 
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        machine = cast("KeyValueMachine", self.engine.state_machine)
         if name == "state_hash":
-            return self.store.state_hash
+            return machine.state_hash
         if name == "obstacle":
-            return self.store.engine._calls.because()
+            return self.engine._calls.because()
         if name == "date_ms":
-            return self.store.transactions.date_ms()
+            return machine.date_ms()
         if name in ENGINE_VALUES:
-            return getattr(self.store.engine, name)
+            return getattr(self.engine, name)
         if name not in ENGINE_QUERIES | ENGINE_CHANGES:
             raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not know {name}")
         try:
-            result = getattr(self.store.engine, name)(*arguments, **named)
+            result = getattr(self.engine, name)(*arguments, **named)
         except (TypeError, ValueError, AttributeError) as error:
             raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
         return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
@@ -186,7 +193,8 @@ class Holder:
         self._acceptor.join()
         try:
             with self._resources:
-                self.store.close(graceful=graceful, timeout=timeout)
+                self._endpoints.close()
+                self.engine.close(graceful=graceful, timeout=timeout)
         finally:
             for connection, thread in self._connections.copy().items():
                 hang_up(connection)

@@ -137,7 +137,7 @@ class Keeper(Holder):
 
     def _await_signals(self) -> None:
         """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
-        engine = self.store.engine
+        engine = self.engine
         while True:
             if signal.sigwait(SIGNALS) == signal.SIGTERM:
                 with contextlib.suppress(TenureError):  # it does not lead, or no other member can
