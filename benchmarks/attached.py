@@ -1,20 +1,23 @@
-"""What an attached process pays, compared with a member in its own process. Run `python benchmarks/attached.py`.
+"""What an attached process pays, compared with the member's own. Run `python benchmarks/attached.py [PART ...]`.
 
-A reader is stopped in the middle of a read while the member writes. Reads and writes are timed in turns against a store
-that is not shared, with the same 100,000 keys. Then the holder is killed, alone and as the leader of three.
-`max_age.py` measures reads on followers.
+Every store has the same 100,000 keys. Calls are timed in turns against a store that is not shared. The parts are the
+keys of `PARTS`; without an argument, all of them run.
 """
 
 from __future__ import annotations
 
+import asyncio
+import compileall
 import contextlib
 import logging
 import multiprocessing
 import os
 import signal
+import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from fence import interleaved
@@ -28,11 +31,17 @@ if TYPE_CHECKING:
 
 KEYS = [b"key:%06d" % number for number in range(100_000)]
 BATCH = 200
+READS, WRITES = 4000, 16  # in each turn
+KILLS = 7
 PATIENCE_S = 30.0
 
 
 def report(name: str, value: float, unit: str, goal: float, detail: str = "") -> None:
-    print(f"{name:36} {value:7.2f} {unit:5} goal {goal:5.2f}  {'met   ' if value <= goal else 'MISSED'}  {detail}")
+    print(f"{name:36} {value:7.3f} {unit:5} goal {goal:5.2f}  {'met   ' if value <= goal else 'MISSED'}  {detail}")
+
+
+def report_times(name: str, times: list[float], goal: float) -> None:
+    report(name, median(times), "s", goal, f"{min(times):.3f} to {max(times):.3f}")
 
 
 def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -> None:
@@ -67,9 +76,13 @@ def fill(store: Any, after_each: Callable[[], object] = lambda: None) -> None:
         after_each()
 
 
-def compare(name: str, attached: Callable[[], object], own: Callable[[], object], count: int, goal: float) -> None:
-    ns = interleaved({"attached": lambda: call_ns(attached, count), "own": lambda: call_ns(own, count)}, 101)
+def in_turns(name: str, attached_ns: Callable[[], float], own_ns: Callable[[], float], goal: float) -> None:
+    ns = interleaved({"attached": attached_ns, "own": own_ns}, 201)
     report(name, ns["attached"] / ns["own"], "times", goal, f"{ns['attached']:.0f} ns against {ns['own']:.0f} ns")
+
+
+def compare(name: str, attached: Callable[[], object], own: Callable[[], object], count: int, goal: float) -> None:
+    in_turns(name, lambda: call_ns(attached, count), lambda: call_ns(own, count), goal)
 
 
 def pause_s(store: Any, pid: int) -> float:
@@ -82,23 +95,75 @@ def pause_s(store: Any, pid: int) -> float:
     return time.monotonic() - begin
 
 
-def calls(store: Any, own: Any) -> None:
+def compare_awaited_writes(store: Any, own: Any) -> None:
+    async def write_ns(one: Any) -> float:
+        begin = time.perf_counter_ns()
+        for _ in range(WRITES):
+            await one.aio.set(KEYS[0], b"v")
+        return (time.perf_counter_ns() - begin) / WRITES
+
+    with asyncio.Runner() as loop:
+        in_turns("await kv.aio.set", lambda: loop.run(write_ns(store)), lambda: loop.run(write_ns(own)), 1.3)
+
+
+def calls(folder: Path) -> None:
     key = KEYS[12_345]
-    compare("kv.get", lambda: store.get(key), lambda: own.get(key), 4000, 1.1)
-    reader = store._backend.lease_source[1].reader
-    fence, get = reader.try_lease_read, reader.get
-    own_fence, own_get = own.engine.try_lease_read, own.engine.state_machine.get
-    compare("lease check plus get", lambda: fence() and get(key), lambda: own_fence() and own_get(key), 4000, 1.1)
-    compare("kv.set", lambda: store.set(key, b"v"), lambda: own.set(key, b"v"), 16, 1.3)
-
-
-def group_of_one(folder: Path) -> None:
-    with other_process(folder / "one") as pid, tenure.open(folder / "one", shared=True) as store:
+    with (
+        other_process(folder / "shared"),
+        tenure.open(folder / "shared", shared=True) as store,
+        tenure.open(folder / "own") as own,
+    ):
         fill(store)
-        with tenure.open(folder / "own") as own:
-            fill(own)
-            calls(store, own)
-        report("holder killed, group of one", pause_s(store, pid), "s", 0.5)
+        fill(own)
+        compare("kv.get", lambda: store.get(key), lambda: own.get(key), READS, 1.1)
+        reader = store._backend.lease_source[1].reader
+        fence, get = reader.try_lease_read, reader.get
+        own_fence, own_get = own.engine.try_lease_read, own.engine.state_machine.get
+        compare("lease check plus get", lambda: fence() and get(key), lambda: own_fence() and own_get(key), READS, 1.1)
+        compare("kv.set", lambda: store.set(key, b"v"), lambda: own.set(key, b"v"), WRITES, 1.3)
+        compare_awaited_writes(store, own)
+
+
+def bounded_age(folder: Path) -> None:
+    """Against a lease read in the leader's own process."""
+    key, members = KEYS[12_345], free_addresses([1, 2, 3])
+    group = {"cluster": "bench", "members": members}
+    with (
+        tenure.open(folder / "1", member_id=1, **group) as leader,
+        tenure.open(folder / "2", member_id=2, **group) as follower,
+        other_process(folder / "3", member_id=3, **group),
+        tenure.open(folder / "3", shared=True) as attached,
+    ):
+        fill(leader)
+        assert leader.engine.leader == 1  # the founder
+
+        def plain_read() -> object:
+            return leader.get(key)
+
+        compare("max_age, follower", lambda: follower.get(key, max_age=0.5), plain_read, READS, 1.3)
+        compare("max_age, attached to a follower", lambda: attached.get(key, max_age=0.5), plain_read, READS, 1.3)
+
+
+def reopen(folder: Path) -> None:
+    times = []
+    with tenure.open(folder) as store:
+        fill(store)
+    for _ in range(KILLS):
+        begin = time.monotonic()
+        with tenure.open(folder) as store:
+            times.append(time.monotonic() - begin)
+            store.increment("starts")
+    report_times("tenure.open, group of one", times, 0.1)
+
+
+def takeover(folder: Path) -> None:
+    times = []
+    with tenure.open(folder) as store:
+        fill(store)
+    for _ in range(KILLS):
+        with other_process(folder) as pid, tenure.open(folder, shared=True) as store:
+            times.append(pause_s(store, pid))
+    report_times("holder killed, group of one", times, 0.5)
 
 
 def failover_s(folder: Path, *, on_leader: bool) -> float:
@@ -114,6 +179,13 @@ def failover_s(folder: Path, *, on_leader: bool) -> float:
             leader = store.engine.wait_for_leader()
         with tenure.open(folder / str(leader if on_leader else leader % 3 + 1), shared=True) as store:
             return pause_s(store, pids[leader])
+
+
+def failover(folder: Path) -> None:
+    usual = [failover_s(folder / f"follower-{turn}", on_leader=False) for turn in range(KILLS)]
+    here = [failover_s(folder / f"leader-{turn}", on_leader=True) for turn in range(KILLS)]
+    print(f"{'leader killed, on a follower':36} {median(usual):7.3f} s     {min(usual):.3f} to {max(usual):.3f}")
+    report_times("holder killed, leader of three", here, max(usual))  # election timeouts are random
 
 
 def stopped_reader(folder: Path) -> None:
@@ -141,17 +213,12 @@ def stopped_reader(folder: Path) -> None:
     report("stopped reader, longest pass", longest_ms, "ms", 5, f"{before_ms:.2f} ms before the reader came")
 
 
-def main() -> None:
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        stopped_reader(folder)
-        group_of_one(folder)
-        usual_s = failover_s(folder / "follower", on_leader=False)
-        here_s = failover_s(folder / "leader", on_leader=True)
-        report(
-            "holder killed, leader of three", here_s, "s", usual_s, "one failover each; election timeouts are random"
-        )
-
+PARTS = {part.__name__: part for part in (stopped_reader, calls, bounded_age, reopen, takeover, failover)}
 
 if __name__ == "__main__":
-    main()
+    logging.disable(logging.WARNING)
+    compileall.compile_dir(Path(tenure.__file__).parent, quiet=1)  # as pip does; else each keeper compiles its modules
+    for name in sys.argv[1:] or PARTS:
+        print(f"{name}; time.monotonic_ns() takes {call_ns(time.monotonic_ns, 400_000):.0f} ns now")
+        with tempfile.TemporaryDirectory() as temporary:
+            PARTS[name](Path(temporary))
