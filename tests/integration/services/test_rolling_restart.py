@@ -1,26 +1,35 @@
-"""Three instances of four workers use limits, a schedule, JSON values and settings through a rolling restart."""
+"""Three instances of four workers use limits, schedules, JSON values, settings and the shell in a rolling restart."""
 
+import contextlib
 import itertools
 import json
+import signal
 import socket
 import statistics
 import subprocess
 import sys
+import threading
 import time
 from collections import defaultdict
+from datetime import datetime, timedelta
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
+from tests.integration.cli import processes
 from tests.integration.cli.processes import environment, wait_until
 from tests.ports import free_addresses
 
 import tenure
+from tenure.coordinator.services.schedules import Record
 
 pytestmark = [pytest.mark.long, pytest.mark.figures, pytest.mark.timeout(240)]
 
 INSTANCES = (1, 2, 3)
-WORKERS = 4
+WORKERS = ("threads", "threads", "asyncio", "connect")
 LIMIT = 100
+EXACT_LIMIT = 5
+CURRENT_S = 0.1
 
 
 class Service:
@@ -28,23 +37,26 @@ class Service:
         addresses = list(free_addresses(range(6)).values())
         self.peers, self.redis = addresses[:3], addresses[3:]
         self.directory = directory
+        self.daily_at = datetime.now(ZoneInfo("Asia/Kolkata")).replace(microsecond=0) + timedelta(seconds=15)
         self.workers = {}
+        self.stopped_at = {}  # by pid
         self._events = defaultdict(list)
         self._read = 0
 
     def start(self, id):
-        worker = Path(__file__).with_name("worker.py")
-        command = [sys.executable, worker, self.directory / str(id), str(id), self.redis[id - 1], *self.peers]
+        worker = [sys.executable, Path(__file__).with_name("worker.py")]
+        arguments = [f"{self.daily_at:%X}", self.directory / str(id), str(id), ",".join(self.redis), *self.peers]
         with (self.directory / "events").open("ab") as events:
             self.workers[id] = [
-                subprocess.Popen(command, stdin=subprocess.PIPE, stdout=events, env=environment())
-                for _ in range(WORKERS)
+                subprocess.Popen([*worker, kind, *arguments], stdin=subprocess.PIPE, stdout=events, env=environment())
+                for kind in WORKERS
             ]
 
     def stop(self, id):
         for worker in self.workers[id]:
+            self.stopped_at[worker.pid] = time.monotonic()
             worker.stdin.close()
-        assert [worker.wait(60) for worker in self.workers[id]] == [0] * WORKERS
+        assert [worker.wait(60) for worker in self.workers[id]] == [0] * len(WORKERS)
         del self.workers[id]
         wait_until(lambda: not self.listens(id), "the member ends with its last worker", 60)
 
@@ -56,22 +68,25 @@ class Service:
     def running(self):
         return list(itertools.chain(*self.workers.values()))
 
-    def events(self, kind):
-        for line in (self.directory / "events").read_bytes()[self._read :].split(b"\n")[:-1]:
-            self._read += len(line) + 1
-            event = json.loads(line)
-            self._events[event["kind"]].append(event)
-        return self._events[kind]
+    def events(self, kind, **facts):
+        with (self.directory / "events").open("rb") as file:
+            file.seek(self._read)
+            for line in file.read().split(b"\n")[:-1]:
+                self._read += len(line) + 1
+                event = json.loads(line)
+                self._events[event["kind"]].append(event)
+        return [one for one in self._events[kind] if facts.items() <= one.items()]
 
-    def await_all(self, kind, **facts):
-        """Wait for an event of each worker. Returns the time of the last one."""
+    def serve_for(self, ticks):
+        """Wait until all workers serve requests, and then for some runs of their schedule."""
 
-        def last():
+        def all_are_ready():
             assert all(worker.poll() is None for worker in self.running())
-            times = {one["pid"]: one["at"] for one in self.events(kind) if facts.items() <= one.items()}
-            return all(worker.pid in times for worker in self.running()) and max(times.values())
+            return {worker.pid for worker in self.running()} <= {one["pid"] for one in self.events("ready")}
 
-        return wait_until(last, f"{kind} {facts} in every worker", 60)
+        wait_until(all_are_ready, "every worker is ready", 60)
+        wanted = len(self.events("run", name="tick")) + ticks
+        wait_until(lambda: len(self.events("run", name="tick")) >= wanted, "the schedule goes on", 60)
 
     def windows(self, kind):
         found = defaultdict(list)
@@ -79,10 +94,17 @@ class Service:
             found[event["window"]].append(event)
         return found.values()
 
+    def shell(self, *arguments):
+        done = processes.tenure(*arguments, "--redis", ",".join(self.redis))
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
 
 @pytest.fixture
 def service(tmp_path):
     service = Service(tmp_path)
+    for id in INSTANCES:
+        service.start(id)
     yield service
     for worker in service.running():
         worker.kill()
@@ -91,42 +113,130 @@ def service(tmp_path):
     wait_until(lambda: not any(map(service.listens, INSTANCES)), "all members end", 60)
 
 
-def change_settings(service, store):
-    """Returns how long each of ten changes took from its acknowledgement to the last worker."""
-    service.await_all("ready")
-    runs, delays = len(service.events("run")), []
-    for _ in range(10):
-        revision = store.increment("app/revision")
-        written = time.monotonic()
-        delays.append(service.await_all("settings", revision=revision) - written)
-    wait_until(lambda: len(service.events("run")) >= runs + 4, "the schedule goes on", 60)
-    return delays
+@pytest.fixture
+def store(service):
+    with tenure.connect(service.redis, timeout=60) as connected:
+        connected.json["app/limit"] = LIMIT
+        yield connected
 
 
-def test_rolling_restart(service):
-    for id in INSTANCES:
-        service.start(id)
-    with tenure.connect(service.redis, timeout=60) as store:
-        store.json["app/limit"] = LIMIT
-        delays = change_settings(service, store)
-        for id in INSTANCES:
-            service.stop(id)
-            delays += change_settings(service, store)
-            service.start(id)
-            delays += change_settings(service, store)
-        wait_until(
-            lambda: store.get_many(["visits", "orders"]) == [b"%d" % len(service.events("exact"))] * 2,
-            "each write has counted once",
-        )
+@contextlib.contextmanager
+def changing_settings(store):
+    """Changes a setting ten times a second. Yields when each revision was acknowledged."""
+    written, over = {}, threading.Event()
 
-    for passed in service.windows("fast"):
-        assert len(passed) <= LIMIT + len({one["pid"] for one in passed}) * LIMIT // 10
-    most = max(map(len, service.windows("fast")))
-    assert most >= LIMIT
-    assert max(sum(one["allowed"] for one in asked) for asked in service.windows("exact")) == 5
+    def change():
+        while not over.wait(0.1):
+            revision = store.increment("app/revision")
+            written[revision] = time.monotonic()
 
-    runs = service.events("run")
-    assert all(one["due"] < later["due"] and one["token"] < later["token"] for one, later in itertools.pairwise(runs))
+    thread = threading.Thread(target=change)
+    thread.start()
+    try:
+        yield written
+    finally:
+        over.set()
+        thread.join()
 
-    print(f"at most {most} passed a limit of {LIMIT}; {len(runs)} runs; settings took up to {max(delays):.3f} s")
-    assert statistics.quantiles(delays, n=5)[-1] <= 0.1  # not the slowest, which one stall of the machine decides
+
+@contextlib.contextmanager
+def shell_watch(service, prefix):
+    """Yields a function that returns the values that `tenure watch` has printed."""
+    command = [*processes.TENURE, "watch", prefix, "--json", "--redis", ",".join(service.redis)]
+    printed = service.directory / "watched"
+    with (
+        printed.open("w") as output,
+        subprocess.Popen(command, stdout=output, stderr=subprocess.PIPE, env=environment()) as watcher,
+    ):
+        try:
+            assert b"watching" in watcher.stderr.readline()
+            yield lambda: [int(json.loads(line)["value"]) for line in printed.read_text().split("\n")[:-1]]
+        finally:
+            watcher.kill()
+
+
+def use_the_shell(service, id):
+    service.shell("set", f"restarted/{id}", "true")
+    assert service.shell("get", f"restarted/{id}") == "true\n"
+    assert service.shell("keys", "restarted/").split() == [f"restarted/{one}" for one in range(1, id + 1)]
+    assert "  deployment\n" in service.shell("locks")
+
+
+def settings_delays(service, written):
+    """For each change and each worker that served requests then: the seconds until the worker had it."""
+    for ready in service.events("ready"):
+        seen = service.events("settings", pid=ready["pid"])
+        for revision, at in written.items():
+            if ready["at"] < at < service.stopped_at[ready["pid"]] - CURRENT_S:
+                yield next((one["at"] for one in seen if one["revision"] >= revision), float("inf")) - at
+
+
+def check_limits(service):
+    """Returns the most requests that passed in one window."""
+    counts = []
+    for workers in service.windows("fast"):
+        counts.append(passed := sum(one["passed"] for one in workers))
+        assert passed <= LIMIT + len(workers) * LIMIT // 10
+        assert passed >= LIMIT or not any(one["refused"] for one in workers)
+    assert statistics.median(counts) >= LIMIT, "the load reaches the limit"
+    for asked in service.windows("exact"):
+        assert sum(one["allowed"] for one in asked) == min(len(asked), EXACT_LIMIT)
+    return max(counts)
+
+
+def test_rolling_restart(service, store):
+    service.serve_for(1)
+    for name in ("caught up", "skipped"):
+        store[f"tenure:schedule:{name}"] = Record(0, "done", 1, 1).encode()
+    with shell_watch(service, "app/revision") as watched, store.lock("deployment", ttl=60):
+        with changing_settings(store) as written:
+            for id in INSTANCES:
+                service.serve_for(2)
+                service.stop(id)
+                service.serve_for(2)
+                service.start(id)
+                service.serve_for(1)
+                use_the_shell(service, id)
+        wait_until(lambda: watched() == list(written), "`tenure watch` has printed each change once")
+    wait_until(
+        lambda: store.json["visits"] == store.json["orders"]["count"] == len(service.events("exact")),
+        "each write has counted once",
+    )
+    assert store.ttl("visits") < 3600
+    wait_until(lambda: service.events("run", name="daily"), "the daily run", 30)
+    ticks = service.events("run", name="tick")
+    for worker in service.running():  # all at once, since the last instance has no majority
+        service.stopped_at[worker.pid] = time.monotonic()
+        worker.stdin.close()
+    assert {worker.wait(60) for worker in service.running()} == {0}
+
+    most, delays = check_limits(service), list(settings_delays(service, written))
+    print(
+        f"{sum(one['passed'] + one['refused'] for one in service.events('fast'))} requests, of which at most {most} "
+        f"passed a limit of {LIMIT}; {len(ticks)} runs; {len(written)} changes of settings arrived {len(delays)} "
+        f"times, after {statistics.median(delays):.3f} s in the median and {max(delays):.3f} s at most"
+    )
+    assert service.events("fault") == []
+    for one, later in itertools.pairwise(ticks):
+        assert (later["due"], later["attempt"]) == (one["due"] + 1, 1)
+        assert later["token"] > one["token"]
+    assert [one["due"] for one in service.events("run", name="daily")] == [service.daily_at.timestamp()]
+    assert (len(service.events("run", name="caught up")), service.events("run", name="skipped")) == (1, [])
+    assert max(delays) <= CURRENT_S
+
+
+def test_workers_that_are_killed_during_a_run(service, store):
+    service.serve_for(1)
+    changes = store.watch("tenure:schedule:not retried")
+    store["kill/not retried"] = b"1"
+    (killed,) = wait_until(lambda: service.events("run", name="not retried"), "the run that kills its worker", 30)
+    failed = next(change.json for change in changes if change.json["state"] == "failed")
+    assert (failed["due_ms"] / 1000, failed["token"]) == (killed["due"], killed["token"])
+
+    store["kill/retried"] = b"1"
+    wait_until(lambda: len(service.events("run", name="retried")) > 1, "the second attempt", 30)
+    first, second = service.events("run", name="retried")
+    assert (second["due"], second["attempt"]) == (first["due"], 2)
+    assert second["token"] > first["token"]
+    assert service.events("run", name="not retried") == [killed]
+    assert [worker.poll() for worker in service.running()].count(-signal.SIGKILL) == 2
