@@ -1,16 +1,22 @@
-"""What a rate limit and a flag add to a request, on a follower and through `tenure.connect`. The goal is 5 us.
+"""What a rate limit and a flag add to a request. The goal is 5 us.
 
-Each figure is the mean over a second of requests, so it includes the time that the limiter's thread takes from them.
+The store is a follower in this process, a store that is shared with a follower in another process, or a connection.
+Each figure is the median of five means over half a second, so it includes the work of the limiter's thread.
 The last case is the worst: each request has a new key, so no two requests share a counter.
 """
 
 import asyncio
+import contextlib
 import itertools
+import multiprocessing
+import statistics
+import tempfile
 import time
+import timeit
 from dataclasses import dataclass
 
 import tenure
-from tenure.testing import Cluster
+from tenure.coordinator.store import free_addresses
 
 GOAL_US = 5.0
 LIMIT = 10**9
@@ -21,9 +27,9 @@ class Flags:
     beta: bool = False
 
 
-async def mean_us(request, keys):
+async def mean_us(request, keys, seconds):
     count, began = 0, time.perf_counter()
-    while (elapsed := time.perf_counter() - began) < 1:
+    while (elapsed := time.perf_counter() - began) < seconds:
         for key in itertools.islice(keys, 1000):
             await request(key)
         count += 1000
@@ -49,17 +55,50 @@ async def measure(name, store):
         ("1,000 keys, asyncio", awaiting, thousand),
         ("always a new key", blocking, map(str, itertools.count())),
     ]:
-        without = await mean_us(bare, keys)
-        added = await mean_us(request, keys) - without
+        without = await mean_us(bare, keys, 0.2)
+        added = statistics.median([await mean_us(request, keys, 0.5) for _ in range(5)]) - without
         print(f"{name:9} {case:20} +{added:5.2f} us  {'within' if added <= GOAL_US else 'above'} the goal")
 
 
-def main():
-    with Cluster(3, redis=True) as cluster, cluster.followers[0] as store:
-        asyncio.run(measure("follower", store))
-    with Cluster(3, redis=True) as cluster, tenure.connect(cluster.leader.engine.redis_address) as store:
-        asyncio.run(measure("connect", store))
+def run_members(directory, ids, group, redis, ready, over):
+    """The members that the measured process does not hold."""
+    with contextlib.ExitStack() as stack:
+        stores = [
+            stack.enter_context(tenure.open(f"{directory}/{id}", member_id=id, redis=redis[id], shared=True, **group))
+            for id in ids
+        ]
+        stores[0].engine.wait_for_leader()
+        ready.set()
+        over.wait()
+
+
+def measure_kind(kind):
+    group, redis = {"cluster": "shop", "members": free_addresses((1, 2, 3))}, free_addresses((1, 2, 3))
+    context = multiprocessing.get_context("spawn")
+    ready, over = context.Event(), context.Event()
+    with tempfile.TemporaryDirectory() as directory:
+        elsewhere = (1, 2) if kind == "follower" else (1, 2, 3)
+        others = context.Process(target=run_members, args=(directory, elsewhere, group, redis, ready, over))
+        others.start()
+        try:
+            if kind == "follower":
+                store = tenure.open(f"{directory}/3", member_id=3, **group)
+            if not ready.wait(60):
+                raise SystemExit("the members did not start")
+            if kind == "shared":
+                store = tenure.open(f"{directory}/3", shared=True)
+            elif kind == "connect":
+                store = tenure.connect(redis[3])
+            with store:
+                if kind != "connect" and store.engine.wait_for_leader() == 3:
+                    store.engine.transfer_leadership(1)
+                asyncio.run(measure(kind, store))
+        finally:
+            over.set()
+            others.join()
 
 
 if __name__ == "__main__":
-    main()
+    print(f"time.monotonic_ns() takes {min(timeit.repeat(time.monotonic_ns, number=10**5)) * 1e4:.0f} ns here")
+    for kind in ("follower", "shared", "connect"):
+        measure_kind(kind)

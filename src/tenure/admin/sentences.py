@@ -18,6 +18,15 @@ TROUBLES = {
     "turned_away": "the handshake was refused",
     "broken": "the connection broke",
 }
+REMEDIES = {
+    "name_unknown": "check the name in the settings",
+    "name_servers_silent": "check this machine's DNS",
+    "refused": "start that member, or check its address",
+    "timed_out": "check its machine, the network and firewalls",
+    "unreachable": "check the network",
+    "turned_away": "the logs of both members say why",
+    "broken": "check whether that member is running",
+}
 # By the causes of _host/timings.pyx.
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
@@ -45,10 +54,11 @@ def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """A line for each peer that a member cannot reach."""
+    """A line for each peer that a member cannot reach, with the remedy."""
     return [
         f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
         f"(for {peer['for_s']:.0f} s): {TROUBLES.get(peer['trouble'], peer['trouble'])}"
+        + (f"; {REMEDIES[peer['trouble']]}" if peer["trouble"] in REMEDIES else "")
         for report in reports
         for peer in report.get("peers", ())
         if peer["trouble"]

@@ -73,12 +73,17 @@ def increment(key: Key, delta: int) -> bytes:
     return encode((b"INCRBY", key_bytes(key), number(checked_delta(delta))))
 
 
-def count(counters: Iterable[tuple[Key, int, int]]) -> bytes:
+def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
     """Add to several numbers. Each comes as its key, the amount, and the TTL in milliseconds if it has none yet."""
     words = [b"TENURE.COUNT"]
     for key, delta, first_ttl_ms in counters:
-        words += (key_bytes(key), b"%d" % checked_delta(delta), b"%d" % first_ttl_ms)
+        words += (key, b"%d" % delta, b"%d" % first_ttl_ms)
     return encode(words)
+
+
+def increment_with_ttl(key: Key, delta: int, ex: float) -> bytes:
+    """Add to a number, and set its TTL if it has none yet. The answer is that of `count`."""
+    return count([(key_bytes(key), checked_delta(delta), ttl_ms(ex, None))])
 
 
 def pop(key: Key) -> bytes:

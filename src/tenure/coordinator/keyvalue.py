@@ -15,7 +15,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure.coordinator import commands
-from tenure.coordinator.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, ttl_ms, whole
+from tenure.coordinator.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, whole
 from tenure.coordinator.encoding import UNDECIDED, LeaseReads
 from tenure.coordinator.instant import Instant
 from tenure.coordinator.json_values import AsyncJsonValues, JsonValues
@@ -66,6 +66,7 @@ class KeyValue(LeaseReads, ServiceCalls):
     """
 
     transactions: Transactions
+    _aio: AsyncKeyValue | None = None
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         from tenure.coordinator.member_backend import MemberBackend  # needs the compiled core
@@ -193,7 +194,7 @@ class KeyValue(LeaseReads, ServiceCalls):
             InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
         """
         if ex is not None:
-            return commands.counted(self._run(commands.count([(key, delta, ttl_ms(ex, None))]), timeout)[0])[0]
+            return commands.counted(self._run(commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
         return whole(self._run(commands.increment(key, delta), timeout))
 
     def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
@@ -345,8 +346,13 @@ class KeyValue(LeaseReads, ServiceCalls):
     @property
     def aio(self) -> AsyncKeyValue:
         """The same calls for asyncio; over an engine that has `aio` itself."""
+        if self._aio is not None:
+            return self._aio
         self._backend.check_asyncio()
-        return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
+        aio = AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
+        if self._background is not None:  # without services, the cycle would keep a forgotten store open
+            self._aio = aio
+        return aio
 
 
 class AsyncKeyValue(AsyncServiceCalls):
@@ -510,7 +516,7 @@ class AsyncKeyValue(AsyncServiceCalls):
     ) -> int:
         """As `KeyValue.increment`."""
         if ex is not None:
-            return commands.counted((await self._run(commands.count([(key, delta, ttl_ms(ex, None))]), timeout))[0])[0]
+            return commands.counted((await self._run(commands.increment_with_ttl(key, delta, ex), timeout))[0])[0]
         return whole(await self._run(commands.increment(key, delta), timeout))
 
     async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109

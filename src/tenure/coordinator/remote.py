@@ -393,7 +393,12 @@ class Connected(KeyValue):
     @property
     def aio(self) -> AsyncConnected:
         """The same calls for asyncio, carried out by threads."""
-        return AsyncConnected(self, self._remote)
+        if isinstance(self._aio, AsyncConnected):
+            return self._aio
+        aio = AsyncConnected(self, self._remote)
+        if self._background is not None:  # see `KeyValue.aio`
+            self._aio = aio
+        return aio
 
     def close(self) -> None:
         """End the connections."""

@@ -56,6 +56,19 @@ def test_many_requests_share_a_write_and_close_sends_the_rest(cluster, connect):
         store.limit("k", 10**6, per=HOUR)
 
 
+def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time(cluster, connect):
+    store, before = connect(), cluster.leader.snapshot().version
+    began, requests = time.monotonic(), 0
+    while time.monotonic() - began < 0.6:
+        requests += store.limit("k", 10**6, per=HOUR).allowed
+        time.sleep(0.005)
+    wait_until(lambda: cluster.leader.get(COUNTER) == b"%d" % requests, "all are counted")
+    changes = cluster.leader.watch(COUNTER, after=before)
+    writes = next(number for number, one in enumerate(changes, 1) if one.json == requests)
+    assert writes <= 3 + (time.monotonic() - began) / 0.5
+    assert sum(store.limit("k", 2000, per=HOUR).allowed for _ in range(2000)) == 2000 - requests
+
+
 def test_a_cancelled_task_does_not_disturb_the_others(store):
     async def passed():
         tasks = [asyncio.create_task(store.aio.limit("k", 20, per=HOUR)) for _ in range(50)]

@@ -111,9 +111,8 @@ def test_health_names_who_cannot_be_reached():
 
 
 def test_status_lines_name_who_cannot_be_reached():
-    assert unreachable_lines([REPORT, {"error": "no answer"}]) == [
-        "member 2 cannot reach member 3 at three.example:7101 (for 4 s): the host name is unknown"
-    ]
+    problem = "member 2 cannot reach member 3 at three.example:7101 (for 4 s): the host name is unknown"
+    assert unreachable_lines([REPORT, {"error": "no answer"}]) == [f"{problem}; check the name in the settings"]
 
 
 def test_other_paths_and_methods_are_refused(server):

@@ -35,12 +35,15 @@ export function showSummary(tone, headline, detail, problems = []) {
 
 function summarize(own, { members, problems }) {
   const voters = members.filter((member) => member.voter).length;
-  const needs = voters > 1 ? ` The group needs ${Math.floor(voters / 2) + 1} of its ${voters} voting members.` : "";
+  const reached = members.filter(({ id, voter }) => voter && (id === own.member_id || isConnected(id, own))).length;
+  const majority = Math.floor(voters / 2) + 1;
+  const now = reached < voters ? `, and only ${reached} can be reached from here` : "";
+  const needs = voters > 1 ? ` The group needs ${majority} of its ${voters} voting members${now}.` : "";
   const leads = `Member ${own.leader} is the leader.${needs}`;
   if (!(own.state in ROLES)) {
     showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
   } else if (!own.leader) {
-    showSummary("bad", `Member ${own.member_id} knows no leader`, "Its reads and writes wait until there is one.", problems);
+    showSummary("bad", `Member ${own.member_id} knows no leader`, `Its reads and writes wait until there is one.${needs}`, problems);
   } else if (problems.length) {
     showSummary("warn", "The group has a leader, but needs attention", leads, problems);
   } else {
@@ -60,13 +63,16 @@ function memberCard(member, own) {
   );
 }
 
+const isConnected = (id, own) => own.peers?.find((peer) => peer.id === id)?.connected;
+
 function roleOf({ id, report, learner, admin }, own) {
   if (!report) {
-    if (!own.peers?.find((peer) => peer.id === id)?.connected) return ["bad", "not connected"];
+    if (!isConnected(id, own)) return ["bad", "not connected"];
     if (admin) return ["warn", "no report"];
     return id === own.leader ? ROLES.leader : ["", "connected"];
   }
   if (learner && report.state === "follower") return ["", "learner, no vote"];
+  if (report.state === "follower" && !report.leader) return ["warn", "waiting for a leader"];
   return ROLES[report.state] ?? ["bad", report.state];
 }
 
@@ -76,10 +82,8 @@ function* factsOf(report) {
   yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
   if (!memory) return;
   yield ["Data", ...dataOf(report)];
-  if (disk) {
-    const snapshots = disk.snapshot_bytes ? `snapshots ${bytes(disk.snapshot_bytes)}` : "no snapshot yet";
-    yield ["Files", [`log ${bytes(disk.log_bytes)}`, element("span.note", " with its reserved space"), `, ${snapshots}`]];
-  }
+  if (disk) yield ["Log", [`${bytes(disk.log_bytes)} on disk`, element("span.note", ", used or reserved")]];
+  if (disk?.snapshot_bytes) yield ["Snapshots", `${bytes(disk.snapshot_bytes)} on disk`];
   yield ["Memory", ...usage(`process uses ${bytes(memory.resident_bytes)} of ${bytes(memory.limit_bytes)}`, memory.resident_bytes / memory.limit_bytes)];
   if (disk) {
     const full = 1 - disk.free_bytes / disk.size_bytes;
@@ -115,7 +119,7 @@ function showLease(own, leader) {
     "lease-now",
     element(`p.${left ? "good" : "warn"}`, figure),
     element("div.good", bars([...Array(LEASE_SAMPLES - leaseSamples.length).fill(0), ...leaseSamples.map(({ share }) => share)])),
-    element("p.note", "Time left, a bar a second while this page is open"),
+    element("p.note", "The time left, one bar for each second that this page was open"),
   );
 }
 
@@ -139,7 +143,7 @@ function lapseStory({ ago_s, duration_s, holder, next_leader, reason, quorum_rea
   let outcome = `No new lease or leader for ${lasted} so far.`;
   if (next_leader && next_leader === holder) outcome = `It had the lease back after ${lasted}.`;
   else if (next_leader) outcome = `After ${lasted}, member ${next_leader} was the leader.`;
-  const reads = quorum_reads ? `Meanwhile ${counted(quorum_reads, "read")} asked a quorum instead.` : "No read asked a quorum in its place.";
+  const reads = `Meanwhile ${quorum_reads ? counted(quorum_reads, "read") : "no read"} asked a quorum instead.`;
   const time = new Date(Date.now() - 1000 * ago_s).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
   const what = `${duration(Math.ceil(ago_s))} ago, ${holder ? `member ${holder}’s` : "the"} lease ended`;
   return element(

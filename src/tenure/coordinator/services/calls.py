@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
 
 from tenure.config import check_seconds
+from tenure.coordinator import forks
 from tenure.coordinator.commands import outcome
-from tenure.coordinator.forks import this_process
 from tenure.coordinator.services.background import Background
 from tenure.coordinator.services.limits import exact_decision, exact_request
 from tenure.coordinator.services.schedules import Plan
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from tenure.coordinator.backend import Backend
     from tenure.coordinator.commands import Key
-    from tenure.coordinator.services.limits import Decision
+    from tenure.coordinator.services.limits import Decision, Limiter
     from tenure.coordinator.services.schedules import Schedule
     from tenure.coordinator.services.store_calls import StoreCalls
 
@@ -34,6 +34,7 @@ class ServiceCalls:
 
     _backend: Backend
     _background: Background | None = None
+    _limiter: Limiter | None = None  # that of `_background`, without a call for each request
 
     def limit(self, key: Key, limit: int, *, per: float, exact: bool = False, timeout: float | None = None) -> Decision:
         """Count a request against a rate limit of the whole group. The result is true if the request may pass.
@@ -56,7 +57,9 @@ class ServiceCalls:
         if exact:
             result = self._backend.dispatch_once(exact_request(key, limit, per), timeout=timeout)
             return exact_decision(outcome(result), limit)
-        limiter = (self._background or self._services()).limiter.get()
+        limiter = self._limiter
+        if limiter is None or limiter.process is not forks.process:
+            limiter = self._own_limiter()
         decision = limiter.decide_now(key, limit, per)
         return limiter.decide(key, limit, per, timeout) if decision is None else decision
 
@@ -96,9 +99,13 @@ class ServiceCalls:
         settings: M = self._services().settings(prefix, model, timeout)
         return settings
 
+    def _own_limiter(self) -> Limiter:
+        self._limiter = limiter = self._services().limiter.get()
+        return limiter
+
     def _services(self) -> Background:
         self._backend.check()
-        with this_process().making:
+        with forks.process.making:
             if self._background is None:
                 self._background = Background(cast("StoreCalls", self))
             return self._background
@@ -135,7 +142,9 @@ class AsyncServiceCalls:
         if exact:
             result = await store._backend.dispatch_once_for_asyncio(exact_request(key, limit, per), timeout)
             return exact_decision(outcome(result), limit)
-        limiter = (store._background or store._services()).limiter.get()
+        limiter = store._limiter
+        if limiter is None or limiter.process is not forks.process:
+            limiter = store._own_limiter()
         decision = limiter.decide_now(key, limit, per)
         return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
 

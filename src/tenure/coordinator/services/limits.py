@@ -14,6 +14,7 @@ limit, each process can therefore be at most one share ahead of it. Any thread.
 from __future__ import annotations
 
 import asyncio
+import functools
 import heapq
 import logging
 import math
@@ -36,6 +37,7 @@ logger = logging.getLogger("tenure.limits")
 
 SHARES = 10  # a process may be ahead of the group by the limit divided by this
 PAUSE_S = 0.05  # between two writes, unless a share is running out
+LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
 IDLE_S = 10.0  # without requests, after which the thread ends
 BATCH = 500  # counters in one write
 MAX_KEY_BYTES = 1000  # keys come from clients, and one huge key must not fail the write of a whole batch
@@ -70,11 +72,17 @@ def check_limit(limit: object) -> None:
         raise InvalidArgument(f"limit: expected a whole number, 0 or more, not {limit!r}", field="limit")
 
 
+@functools.lru_cache(64)
+def window_ms(per: int) -> int:
+    """A checked `per` in milliseconds. A program has few of them, and each new key needs one."""
+    return commands.duration_ms("per", per)
+
+
 def counter_of(key: bytes, per: float) -> tuple[bytes, int]:
     """The key of a limit's counter, and the length of its window in milliseconds."""
     if len(key) > MAX_KEY_BYTES:
         raise InvalidArgument(f"key: the key of a limit has at most {MAX_KEY_BYTES} bytes", field="key")
-    per_ms = commands.duration_ms("per", per)
+    per_ms = window_ms(per) if type(per) is int else commands.duration_ms("per", per)
     return b"tenure:limit:%d:%b" % (per_ms, key), per_ms
 
 
@@ -94,24 +102,25 @@ def exact_decision(answers: list[Any], limit: int) -> Decision:
 class Window:
     """What this process knows of one limit until the window ends."""
 
-    __slots__ = ("count", "counter", "end", "end_is_promised", "per_ms", "unconfirmed", "update")
+    __slots__ = ("count", "counter", "end", "end_is_promised", "per_ms", "share", "unconfirmed", "update")
 
     def __init__(self, name: Name, now: float) -> None:
         self.counter, self.per_ms = counter_of(*name)
         self.end = now + name[1]  # a guess until the group answers
         self.end_is_promised = False  # to a caller that was refused
         self.count = 0
+        self.share = 0
         self.unconfirmed = 0
         self.update: futures.Future[Exception | None] | None = None  # exists while callers wait for the count
 
-    def confirm(self, sent: int, count: int, left_ms: int) -> None:
+    def confirm(self, sent: int, count: int, left_ms: int, now: float) -> None:
         """Take in the group's answer to a write of `sent` requests."""
         self.unconfirmed -= sent
         if self.end_is_promised:
             self.count = max(self.count, count)
         else:
             self.count = count
-            self.end = now_s() + (left_ms + 1) / 1000  # the group rounds its time down
+            self.end = now + (left_ms + 1) / 1000  # the group rounds its time down
 
     def wake(self, error: Exception | None) -> None:
         """Let the waiting callers decide again."""
@@ -125,11 +134,12 @@ class Limiter:
 
     def __init__(self, store: StoreCalls) -> None:
         self._store = store
-        self._process = this_process()
+        self.process = this_process()
         self._lock = threading.Lock()
         self._windows: dict[Name, Window] = {}
         self._ends: list[tuple[float, Name]] = []  # a heap with one entry for each name in `_windows`
         self._unsent: set[Window] = set()
+        self._unhurried: set[Window] = set()  # unsent, too, but the group's count is below a tenth of the limit
         self._has_work = threading.Event()
         self._is_urgent = threading.Event()
         self._thread: threading.Thread | None = None
@@ -144,8 +154,11 @@ class Limiter:
             check_limit(limit)
         if type(per) is not int and type(per) is not float:
             commands.duration_ms("per", per)
-        name = (commands.key_bytes(key), per)
-        with self._lock:
+        # Every request runs this, so it saves calls: the lock without `with`, and most keys without `key_bytes`.
+        name = (key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per)
+        lock = self._lock
+        lock.acquire()
+        try:
             now = now_s()
             window = self._windows.get(name)
             if window is None or window.end <= now:
@@ -158,11 +171,14 @@ class Limiter:
             if ahead > share or remaining < 0:
                 return None
             if ahead == 1:
+                window.share = share
                 self._queue(window)
             elif ahead == share // 2:  # send early, so that the answer is here before the share is used up
-                self._is_urgent.set()
+                self._hurry(window)
             window.unconfirmed = ahead
             return new_tuple(Decision, (True, remaining, 0.0 if remaining else window.end - now))
+        finally:
+            lock.release()
 
     def decide(self, key: Key, limit: int, per: float, timeout_s: float | None) -> Decision:
         """Wait for newer counts until the request can be decided."""
@@ -207,8 +223,7 @@ class Limiter:
             if window.update is None:
                 window.update = futures.Future()
                 window.update.set_running_or_notify_cancel()  # a cancelled caller must not cancel it for the others
-            self._queue(window)
-            self._is_urgent.set()
+            self._hurry(window)
             return window.update
 
     def _begin(self, name: Name, now: float) -> Window:
@@ -217,7 +232,8 @@ class Limiter:
         self._store._backend.check()
         window = Window(name, now)
         if name not in self._windows:
-            self._forget_some(now)
+            if self._ends and self._ends[0][0] <= now:
+                self._forget_some(now)
             heapq.heappush(self._ends, (window.end, name))
         self._windows[name] = window
         return window
@@ -238,23 +254,34 @@ class Limiter:
             thread = threading.Thread(target=self._run, name="tenure-limits", daemon=True)
             thread.start()
             self._thread = thread
-        if not self._unsent:
+        queue = self._unhurried if 0 < window.count < window.share else self._unsent
+        if not queue:
             self._has_work.set()
+        queue.add(window)
+
+    def _hurry(self, window: Window) -> None:
+        self._queue(window)
         self._unsent.add(window)
+        self._has_work.set()
+        self._is_urgent.set()
 
     # -------------------------------------------------------------------------------------------------- the thread
 
     def _run(self) -> None:
+        unhurried_at = 0.0
         while True:
-            if not self._closed:
+            if not self._closed and not self._unhurried:
                 self._has_work.wait(IDLE_S)
-            if self._process is not this_process():  # under gevent, a thread survives a fork
+            if self.process is not this_process():  # under gevent, a thread survives a fork
                 return
             with self._lock:
+                if self._closed or now_s() >= unhurried_at:
+                    self._unsent |= self._unhurried
+                    self._unhurried, unhurried_at = set(), now_s() + LONG_PAUSE_S
                 windows, self._unsent = list(self._unsent), set()
                 self._has_work.clear()
                 self._is_urgent.clear()
-                if not windows:
+                if not windows and not self._unhurried:
                     self._thread = None
                     return
             self._send_all(windows)
@@ -280,17 +307,19 @@ class Limiter:
                     window.wake(None)
         if not sent:
             return
-        request = commands.count((one.counter, number, one.per_ms) for one, number in sent.items())
+        request = commands.count([(one.counter, number, one.per_ms) for one, number in sent.items()])
         answers = self._store._run(request, None)
         self._failing = False
         with self._lock:
+            now = now_s()
             for (window, number), answer in zip(sent.items(), answers, strict=True):
                 try:
-                    window.confirm(number, *commands.counted(answer))
+                    window.confirm(number, *commands.counted(answer), now)
                 except TenureError as error:  # a client has stored something else under the counter's key
                     window.wake(error)
                     continue
-                window.wake(None)
+                if window.update is not None:
+                    window.wake(None)
                 if window.unconfirmed:
                     self._queue(window)
 
