@@ -13,11 +13,13 @@ if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode
     from tenure._store import deduplication, locks, transaction
     from tenure._store.lease_reads import LeaseReads
+    from tenure._store.limit_shortcut import LimitShortcut
     from tenure._store.reading import UNDECIDED
 else:
     from tenure.coordinator.portable import (
         UNDECIDED,
         LeaseReads,
+        LimitShortcut,
         ReplyError,
         decode,
         deduplication,
@@ -26,4 +28,14 @@ else:
         transaction,
     )
 
-__all__ = ["UNDECIDED", "LeaseReads", "ReplyError", "decode", "deduplication", "encode", "locks", "transaction"]
+__all__ = [
+    "UNDECIDED",
+    "LeaseReads",
+    "LimitShortcut",
+    "ReplyError",
+    "decode",
+    "deduplication",
+    "encode",
+    "locks",
+    "transaction",
+]

@@ -14,7 +14,17 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-__all__ = ["UNDECIDED", "LeaseReads", "ReplyError", "decode", "deduplication", "encode", "locks", "transaction"]
+__all__ = [
+    "UNDECIDED",
+    "LeaseReads",
+    "LimitShortcut",
+    "ReplyError",
+    "decode",
+    "deduplication",
+    "encode",
+    "locks",
+    "transaction",
+]
 
 REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
 CLIENT_NUMBER = 1 << 61
@@ -45,6 +55,13 @@ class LeaseReads:
         return UNDECIDED
 
     _get_many_now = _hold_now = _left_ms_now = _get_now
+
+
+class LimitShortcut:
+    """No shortcut: every request goes to the limiter's own function, which is the last argument."""
+
+    def __init__(self, *arguments: Any) -> None:
+        self.decide_now = arguments[-1]
 
 
 def pack(*fields: int | bytes) -> bytes:

@@ -1,12 +1,17 @@
 """Rate limits: exact in one process, and within the stated error in several."""
 
 import asyncio
+import itertools
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from tests.integration.cli.processes import wait_until
 
+from tenure.coordinator import commands
+from tenure.coordinator.clock import now_s
+from tenure.coordinator.services.limits import Limiter
 from tenure.errors import Closed, InvalidArgument, Timeout
 from tenure.testing import Cluster
 
@@ -67,6 +72,21 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
     writes = next(number for number, one in enumerate(changes, 1) if one.json == requests)
     assert writes <= 3 + (time.monotonic() - began) / 0.5
     assert sum(store.limit("k", 2000, per=HOUR).allowed for _ in range(2000)) == 2000 - requests
+
+
+@pytest.mark.parametrize("key", ["k", b"k", "größe"])
+def test_the_compiled_shortcut_decides_as_the_limiter_does(key):
+    def outcomes(call, limit, count, unconfirmed, left_s):
+        limiter = Limiter(SimpleNamespace(_backend=SimpleNamespace(check=lambda: None)))
+        limiter._thread = "none is started"
+        window = limiter._begin((commands.key_bytes(key), 60), now_s() + left_s - 60)
+        window.count, window.unconfirmed = count, unconfirmed
+        decision = getattr(limiter, call)(key, limit, 60)
+        state = (window.unconfirmed, len(limiter._unsent), len(limiter._unhurried), limiter._is_urgent.is_set())
+        return decision if decision is None else (type(decision), *decision[:2], round(decision[2], -2)), state
+
+    for case in itertools.product((0, 20, 80, 2**70), (-5, 0, 3, 76, 77, 80, 2**63 - 1), range(9), (-1, 1000)):
+        assert outcomes("decide_quickly", *case) == outcomes("decide_now", *case), case
 
 
 def test_a_cancelled_task_does_not_disturb_the_others(store):

@@ -60,7 +60,7 @@ class ServiceCalls:
         limiter = self._limiter
         if limiter is None or limiter.process is not forks.process:
             limiter = self._own_limiter()
-        decision = limiter.decide_now(key, limit, per)
+        decision = limiter.decide_quickly(key, limit, per)
         return limiter.decide(key, limit, per, timeout) if decision is None else decision
 
     def every(
@@ -145,7 +145,7 @@ class AsyncServiceCalls:
         limiter = store._limiter
         if limiter is None or limiter.process is not forks.process:
             limiter = store._own_limiter()
-        decision = limiter.decide_now(key, limit, per)
+        decision = limiter.decide_quickly(key, limit, per)
         return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
 
     def every(

@@ -24,10 +24,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure.coordinator import commands
 from tenure.coordinator.clock import now_s
+from tenure.coordinator.encoding import LimitShortcut
 from tenure.coordinator.forks import this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tenure.coordinator.commands import Key
     from tenure.coordinator.services.store_calls import StoreCalls
 
@@ -130,7 +133,11 @@ class Window:
 
 
 class Limiter:
-    """The limits of one store in one process."""
+    """The limits of one store in one process.
+
+    Attributes:
+        decide_quickly: `decide_now`, with its usual case in compiled code.
+    """
 
     def __init__(self, store: StoreCalls) -> None:
         self._store = store
@@ -145,6 +152,8 @@ class Limiter:
         self._thread: threading.Thread | None = None
         self._closed = False
         self._failing = False
+        shortcut = LimitShortcut(self._windows, self._lock, now_s, Decision, SHARES, self.decide_now)
+        self.decide_quickly: Callable[[Key, int, float], Decision | None] = shortcut.decide_now
 
     # ----------------------------------------------------------------------------------------------------- callers
 
@@ -154,7 +163,7 @@ class Limiter:
             check_limit(limit)
         if type(per) is not int and type(per) is not float:
             commands.duration_ms("per", per)
-        # Every request runs this, so it saves calls: the lock without `with`, and most keys without `key_bytes`.
+        # Many requests run this, so it saves calls: the lock without `with`, and most keys without `key_bytes`.
         name = (key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per)
         lock = self._lock
         lock.acquire()
