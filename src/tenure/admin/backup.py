@@ -95,6 +95,7 @@ def receive(chunks: Iterator[bytes], file: IO[bytes]) -> Manifest:
     file.seek(0)
     file.truncate()
     file.writelines(chunks)
+    file.flush()  # a full disk is not the member's fault
     try:
         return verify(file, "the download")
     except MigrationError as error:

@@ -5,6 +5,7 @@ Exit codes: 0 done, 1 failed, 2 the command line is invalid.
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -90,10 +91,13 @@ def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
     """What to print about the backup that `work` returns. A failure ends the process."""
 
     def facts() -> dict[str, Any]:
+        handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that partial files are removed
         try:
             manifest = work()
         except (MigrationError, OSError) as error:
             raise TenureError(str(error)) from error
+        finally:
+            signal.signal(signal.SIGTERM, handler)
         snapshots = manifest.snapshots
         return {
             "cluster": manifest.cluster,

@@ -3,6 +3,8 @@
 import contextlib
 import itertools
 import json
+import socket
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -20,6 +22,8 @@ from tenure.coordinator import ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.migration.backup import Backup
 from tenure.testing import Cluster
+
+from .servers import command_line
 
 TOKEN = "a-token-for-operators"
 
@@ -156,6 +160,16 @@ def test_a_failed_backup_leaves_the_previous_one(tmp_path):
     assert (list(tmp_path.iterdir()), file.read_bytes()) == ([file], previous)
 
 
+def test_a_backup_that_is_terminated_leaves_no_file(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        command = command_line("backup", tmp_path / "backup", "--admin", f"127.0.0.1:{silent.getsockname()[1]}")
+        with subprocess.Popen(command) as process, silent.accept()[0]:
+            assert list(tmp_path.iterdir())
+            process.terminate()
+            assert process.wait() == 1
+    assert not list(tmp_path.iterdir())
+
+
 def test_without_a_token_only_an_endpoint_on_loopback_makes_backups(cluster, tmp_path):
     with admin.serve(cluster.leader) as server:
         command = ("backup", tmp_path / "backup", "--replace", "--admin", f"127.0.0.1:{server.port}")
@@ -171,7 +185,7 @@ def test_restore_refuses_damage_and_directories_in_use(cluster, tmp_path):
     assert "belong together" in run("restore", file, directory, "--id", 2, code=2)
     assert "must include" in run("restore", file, directory, "--id", 2, "--members", "1,3", code=2)
     whole = file.read_bytes()
-    for damaged in (b"", whole[:-30], whole[:120] + bytes(20) + whole[140:]):
+    for damaged in (b"", whole[:-30], whole[:120] + bytes(20) + whole[140:], whole[:-3] + b"\x7f" + whole[-2:]):
         file.write_bytes(damaged)
         assert "not an intact backup" in run("restore", file, directory, code=1)
     assert not directory.exists()
