@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 TTL_TOLERANCE_MS = 2000
 FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
+AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
 
@@ -39,12 +40,14 @@ def copy_to_server(
     source: str, target: str, progress: Progress, *, replace: bool, check: bool, drop_field_ttls: bool = False
 ) -> Report:
     """Copy from the URL or the file `source` to the URL `target`."""
-    with open_source(source, progress) as origin, connected(target) as server:
+    with connected(target) as server, open_source(source, server, progress) as origin:
         if server.major_version < 7:
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
         copier.write(origin.entries(progress, "copying"))
         copier.load_libraries(origin.libraries())
+        if isinstance(origin, DumpFile) and origin.metadata.get(b"aof-base") == b"1":
+            copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
         if check:
             copier.compare(origin.entries(progress, "comparing"))
         return copier.report
@@ -59,12 +62,12 @@ def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
                 written.add((entry.database, entry.key))
-                yield entry
+                yield entry if entry.expires_ms is None else entry._replace(expires_ms=server.date_ms(entry.expires_ms))
 
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
         if check:
-            copier.compare(DumpFile(file, str(path)).entries(progress, "comparing"))
+            copier.compare(DumpFile(file, str(path), server.skew_ms).entries(progress, "comparing"))
             for database, keys in server.keys(progress, "looking for new keys"):
                 missing = (label(database, key) for key in keys if (database, key) not in written)
                 report.different += (one for one in missing if one not in report.refused)
@@ -80,7 +83,7 @@ def connected(url: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def open_source(source: str, progress: Progress) -> Iterator[Server | DumpFile]:
+def open_source(source: str, target: Server, progress: Progress) -> Iterator[Server | DumpFile]:
     """The server at a URL, or a dump file that is intact."""
     if "://" in source:
         with connected(source) as server:
@@ -88,7 +91,7 @@ def open_source(source: str, progress: Progress) -> Iterator[Server | DumpFile]:
             yield server
     elif Path(source).is_file():
         with Path(source).open("rb") as file:
-            dump = DumpFile(file, source)
+            dump = DumpFile(file, source, target.skew_ms)  # the target's clock decides what has expired
             dump.verify(progress)
             yield dump
     else:

@@ -29,11 +29,12 @@ ZIPLIST_INTEGER_BYTES = {0xFE: 1, 0xC0: 2, 0xF0: 3, 0xD0: 4, 0xE0: 8}
 
 
 class Decoder:
-    """Reads the building blocks of RDB from a stream of bytes."""
+    """Reads the building blocks of RDB from a stream of bytes. Its dates are `skew_ms` ahead of this machine's."""
 
-    def __init__(self, read: Callable[[int], bytes], version: int = 0) -> None:
+    def __init__(self, read: Callable[[int], bytes], version: int = 0, skew_ms: int = 0) -> None:
         self._read = read
         self.version = version
+        self.skew_ms = skew_ms
 
     def take(self, size: int) -> bytes:
         """Exactly `size` bytes."""
@@ -96,9 +97,9 @@ class Decoder:
         return reader
 
 
-def decode_payload(payload: bytes) -> Value:
-    """The value in a reply to DUMP."""
-    decoder = Decoder(io.BytesIO(payload).read, int.from_bytes(payload[-10:-8], "little"))
+def decode_payload(payload: bytes, skew_ms: int) -> Value:
+    """The value in a reply to DUMP, from a server whose clock is `skew_ms` ahead of this machine's."""
+    decoder = Decoder(io.BytesIO(payload).read, int.from_bytes(payload[-10:-8], "little"), skew_ms)
     try:
         return decoder.reader_of(decoder.take(1)[0])(decoder)
     except ValueError as error:
@@ -169,9 +170,9 @@ def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
     return paired("zset", elements)
 
 
-def expiring_hash(fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
+def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
     """A hash of the fields that have not expired. An expiry of 0 or less means that a field has none."""
-    value, now = Collection("hash", []), now_ms()
+    value, now = Collection("hash", []), now_ms() + decoder.skew_ms
     for field, content, expires_ms in fields:
         if not 0 < expires_ms <= now:
             value.elements += field, content
@@ -183,14 +184,14 @@ def read_expiring_hash(decoder: Decoder) -> Collection:
     """Redis's large hash with field TTLs, which count from just before the earliest one."""
     base_ms = decoder.integer(8) - 1
     fields = [(decoder.length(), decoder.string(), decoder.string()) for _ in range(decoder.length())]
-    return expiring_hash((field, content, ttl and base_ms + ttl) for ttl, field, content in fields)
+    return expiring_hash(decoder, ((field, content, ttl and base_ms + ttl) for ttl, field, content in fields))
 
 
 def read_expiring_listpack(decoder: Decoder) -> Collection:
     """Redis's small hash with field TTLs."""
     decoder.take(8)  # the earliest expiry
     elements = elements_of(decoder.string())
-    return expiring_hash(zip(elements[::3], elements[1::3], map(int, elements[2::3]), strict=True))
+    return expiring_hash(decoder, zip(elements[::3], elements[1::3], map(int, elements[2::3]), strict=True))
 
 
 # -------------------------------------------------------------------------------------------------------------- streams
@@ -295,5 +296,5 @@ READERS: dict[int, Callable[[Decoder], Value]] = {
     28: skip_array,
 }
 VALKEY_READERS: dict[int, Callable[[Decoder], Value]] = {
-    22: lambda d: expiring_hash((d.string(), d.string(), d.integer(8)) for _ in range(d.length())),
+    22: lambda d: expiring_hash(d, ((d.string(), d.string(), d.integer(8)) for _ in range(d.length()))),
 }

@@ -27,6 +27,8 @@ HINTS = {SLOT_INFO: 3, IDLE: 1, RESIZE: 2}  # records that only tune a server, a
 HEADER = re.compile(rb"(?:REDIS|VALKEY)(\d+)")
 HEADER_BYTES, CHECKSUM_BYTES = 9, 8
 FIRST_VERSION_WITH_CHECKSUM = 5
+END_MARK = re.compile(rb"[0-9a-f]{40}")  # `redis-cli --rdb -` leaves the server's mark behind the dump
+END_MARK_BYTES = 40
 GZIP_MAGIC = b"\x1f\x8b"
 CHUNK_BYTES = 1 << 20
 UNREADABLE = (ValueError, OSError, EOFError, zlib.error)
@@ -39,22 +41,28 @@ class DumpFile:
         metadata: the auxiliary fields that have been read, such as the version of the server.
     """
 
-    def __init__(self, file: IO[bytes], name: str) -> None:
+    def __init__(self, file: IO[bytes], name: str, skew_ms: int) -> None:
+        """The file's dates count by a clock that is `skew_ms` ahead of this machine's."""
         self.name = name
+        self._skew_ms = skew_ms
         self.metadata: dict[bytes, bytes] = {}
         self._file = file
         self._libraries: list[bytes] = []
 
     def verify(self, progress: Progress) -> None:
         """Raise `MigrationError` if the file is damaged, so that nothing is copied from it."""
-        computed, stored, version = 0, b"", 0
+        computed, tail, stored, version = 0, b"", b"", 0
+        tail_bytes = CHECKSUM_BYTES + END_MARK_BYTES
         with contextlib.suppress(*UNREADABLE):
             version = read_header(self._rewind())
             data = self._rewind()
             while chunk := data.read(CHUNK_BYTES):
-                chunk = stored + chunk
-                computed, stored = crc64(chunk[:-CHECKSUM_BYTES], computed), chunk[-CHECKSUM_BYTES:]
-            if computed == int.from_bytes(stored, "little"):
+                chunk = tail + chunk
+                computed, tail = crc64(chunk[:-tail_bytes], computed), chunk[-tail_bytes:]
+            if END_MARK.fullmatch(tail[CHECKSUM_BYTES:]):
+                tail = tail[:CHECKSUM_BYTES]
+            computed, stored = crc64(tail[:-CHECKSUM_BYTES], computed), tail[-CHECKSUM_BYTES:]
+            if any(stored) and computed == int.from_bytes(stored, "little"):
                 return
         for _ in self.entries(progress, "checking"):  # slower, but it can name the place
             pass
@@ -73,7 +81,7 @@ class DumpFile:
         database = shown = offset = 0
         key = expires_ms = None
         try:
-            decoder = Decoder(data.read, read_header(data))
+            decoder = Decoder(data.read, read_header(data), self._skew_ms)
             while True:
                 key, offset = None, data.tell()
                 type = decoder.take(1)[0]
@@ -82,7 +90,8 @@ class DumpFile:
                 if type == SELECT:
                     database = decoder.length()
                 elif type in (EXPIRY_MS, EXPIRY_S):
-                    expires_ms = decoder.integer(8) if type == EXPIRY_MS else decoder.integer(4) * 1000
+                    date_ms = decoder.integer(8) if type == EXPIRY_MS else decoder.integer(4) * 1000
+                    expires_ms = date_ms - self._skew_ms
                 elif not self._read_metadata(decoder, type):
                     read_value = decoder.reader_of(type)
                     key = decoder.string()
@@ -92,7 +101,7 @@ class DumpFile:
                         progress.advance(done)
                         shown += done
             decoder.take(CHECKSUM_BYTES if decoder.version >= FIRST_VERSION_WITH_CHECKSUM else 0)
-            if data.read(1):
+            if (rest := data.read(END_MARK_BYTES + 1)) and not END_MARK.fullmatch(rest):
                 raise ValueError("more data follows the end of the dump, as in an append-only file")
         except UNREADABLE as error:
             place = f"byte {offset}" + ("" if key is None else f", key {label(database, key)}")

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import tempfile
 import time
 from typing import TYPE_CHECKING
 
 from tenure.migration import held_ttls
 from tenure.migration.connection import RETRY_S, Interrupted
-from tenure.migration.copying import Copier, connected, expiring
+from tenure.migration.copying import Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
@@ -82,8 +81,7 @@ class Follower:
                 with contextlib.closing(Replica(self._source.url)) as replica:
                     replay = self._synchronize(replica)
                     lost_at = None
-                    self._keep_up(replica, replay)
-                    self._switch(replica, replay)
+                    self._follow_and_switch(replica, replay)
                 break
             except Interrupted as error:
                 if self._replay is None:
@@ -141,7 +139,8 @@ class Follower:
         else:
             raise MigrationError(
                 f"{source.name} no longer has the writes that the target lacks: it was restarted, or its "
-                f"repl-backlog-size is too small; {START_AGAIN}"
+                f"repl-backlog-size is too small; {START_AGAIN}. If the source has lost its data, keep the target's "
+                "instead: stop the source, run the command again without --replace, and switch"
             )
         self._may_restart = False  # a source that restarts empty must not erase the only copy of its data
         self._replay.restart(replica.replication_id, self._target.skew_ms - source.skew_ms)
@@ -149,19 +148,15 @@ class Follower:
 
     def _load_dump(self, replica: Replica) -> Replay:
         target, skew_ms, report = self._target, self._source.skew_ms, self._copier.report
-        with tempfile.TemporaryFile() as file:
-            replica.receive_dump(file, self._progress)
+        with replica.receive_dump(self._progress) as file:
             replica.start()
-            dump = DumpFile(file, f"the dump of {self._source.name}")
+            dump = DumpFile(file, f"the dump of {self._source.name}", skew_ms)
             dump.verify(self._progress)
             if self._may_restart and target.call(b"EXISTS", CHECKPOINT):
                 target.call(b"FLUSHALL")
             self._require_empty_target()
             target.call(b"SET", CHECKPOINT, COPYING)
-            self._copier.write(
-                entry if entry.expires_ms is None else entry._replace(expires_ms=entry.expires_ms - skew_ms)
-                for entry in dump.entries(self._progress, "copying")
-            )
+            self._copier.write(dump.entries(self._progress, "copying"))
         self._copier.load_libraries(dump.libraries())
         checkpoint = Checkpoint(replica.replication_id, replica.offset, int(dump.metadata.get(b"repl-stream-db", 0)))
         target.call(b"SET", CHECKPOINT, checkpoint.encode())
@@ -172,8 +167,25 @@ class Follower:
 
     # -------------------------------------------------------------------------------------------------------- following
 
-    def _source_offset(self) -> int:
-        return int(self._source.info(b"replication")["master_repl_offset"])
+    def _follow_and_switch(self, replica: Replica, replay: Replay) -> None:
+        try:
+            self._keep_up(replica, replay)
+            self._switch(replica, replay)
+        except Interrupted:
+            # The source may be lost for good. Then the writes that have arrived exist nowhere else.
+            replica.stop_receiving()
+            with contextlib.suppress(Interrupted):
+                while True:
+                    self._step(replica, replay)
+            raise
+
+    def _source_offset(self, replica: Replica) -> int:
+        """The source's position in its history. Raises `Interrupted` if that is not the history of the link."""
+        info = self._source.info(b"replication")
+        offset = int(info["master_repl_offset"])
+        if info["master_replid"] != replica.replication_id or offset < replica.applied_offset:
+            raise Interrupted(f"{self._source.name} was restarted or replaced")
+        return offset
 
     def _step(self, replica: Replica, replay: Replay) -> None:
         replay.apply(replica.commands(POLL_S))
@@ -181,8 +193,7 @@ class Follower:
 
     def _catch_up(self, replica: Replica, replay: Replay) -> None:
         """Apply everything that the source has done until now."""
-        offset = self._source_offset()
-        self._step(replica, replay)  # notices a broken link even if a restarted source counts from 0 again
+        offset = self._source_offset(replica)
         while replay.checkpoint.offset < offset:
             self._step(replica, replay)
 
@@ -200,7 +211,7 @@ class Follower:
             self._step(replica, replay)
             if time.monotonic() > status_at:
                 status_at = time.monotonic() + STATUS_S
-                behind = max(0, self._source_offset() - replay.checkpoint.offset)
+                behind = max(0, self._source_offset(replica) - replay.checkpoint.offset)
                 self._progress.begin(f"following: {replay.client_writes:,} writes, {behind:,} bytes behind")
 
     # -------------------------------------------------------------------------------------------------------- switching
@@ -231,10 +242,14 @@ class Follower:
     def _repair(self, replica: Replica, replay: Replay) -> None:
         """Make the target equal to the source, which is quiet now."""
         copier, report = self._copier, self._copier.report
-        copier.write(copier.differing(copier.supported(self._source.entries(self._progress, "finding differences"))))
-        copier.load_libraries(self._source.libraries())
-        surplus = self._surplus()
-        self._catch_up(replica, replay)  # raises if the keys are missing because the source has restarted
+        entries = copier.supported(self._source.entries(self._progress, "finding differences"))
+        # A source that has restarted may have older values, or none. So each change is preceded by a check of it.
+        for _, batch in batches(copier.differing(entries)):
+            self._source_offset(replica)
+            copier.write(batch)
+        libraries, surplus = self._source.libraries(), self._surplus()
+        self._catch_up(replica, replay)
+        copier.load_libraries(libraries)
         for database, keys in surplus:
             self._target.call(b"DEL", *keys, database=database)
         self._progress.note(f"{report.copied} keys copied again, {sum(len(keys) for _, keys in surplus)} deleted")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure.migration.connection import ErrorReply, Interrupted, retrying
 from tenure.migration.copying import FATAL
 from tenure.migration.held_ttls import holding
-from tenure.migration.large_values import command_bytes, first_error
+from tenure.migration.large_values import command_bytes, first_error, oversized
 from tenure.migration.report import MigrationError
 from tenure.migration.server import CHECKPOINT
 
@@ -75,6 +75,12 @@ class Replay:
 
     def apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         """Apply commands of the replication stream. A transaction of the source waits until it is complete."""
+        try:
+            self._apply(commands)
+        except Interrupted as error:  # only the stored checkpoint can tell what became of the commands
+            raise MigrationError(f"{error}; run the command again when the target is back") from error
+
+    def _apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         reached, count = None, 0
         for command, offset in commands:
             name = command[0].upper()
@@ -84,17 +90,16 @@ class Replay:
                 self._in_transaction = name == b"MULTI"
             elif name not in NOT_WRITES:
                 self.client_writes += name not in EXPIRIES
-                if self._has_database(self._database):
-                    self._writes.append((self._database, holding(command, self._skew_ms)))
-                else:
+                if not self._has_database(self._database):
                     self._skip(b"SELECT", f"there is no database {self._database}")
+                elif error := oversized(self._target, [command]):
+                    self._skip(name, error)
+                else:
+                    self._writes.append((self._database, holding(command, self._skew_ms)))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
         if reached is not None:
-            try:
-                retrying(functools.partial(self._commit, self._batch(self._writes[:count]), reached))
-            except Interrupted as error:  # only the stored checkpoint can tell what became of the batch
-                raise MigrationError(f"{error}; run the command again when the target is back") from error
+            retrying(functools.partial(self._commit, self._batch(self._writes[:count]), reached))
             del self._writes[:count]
             self.checkpoint = reached
 

@@ -23,6 +23,13 @@ CHUNK_BYTES = 1 << 16
 ACKNOWLEDGE_S = 0.1
 
 
+def no_room(what: str, error: OSError) -> MigrationError:
+    """The error for a temporary file that cannot be written."""
+    return MigrationError(
+        f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a folder with more room"
+    )
+
+
 class Spool:
     """A queue of bytes on disk, between one thread that puts and one that gets."""
 
@@ -113,6 +120,10 @@ class Replica:
         self._closing.set()
         self._resources.close()
 
+    def stop_receiving(self) -> None:
+        """Make `commands` raise `Interrupted` once it has returned everything that has arrived."""
+        self._closing.set()
+
     def request(self, replication_id: str | None, offset: int) -> bool:
         """Ask for the writes after `offset`. Returns False if the source begins with a dump instead."""
         position = (b"?", b"-1") if replication_id is None else (replication_id.encode(), b"%d" % (offset + 1))
@@ -135,8 +146,20 @@ class Replica:
             "or stop the writers and import without --follow"
         )
 
-    def receive_dump(self, file: IO[bytes], progress: Progress) -> None:
-        """Write the source's dump to `file`. Its header gives either its size or the mark that ends it."""
+    def receive_dump(self, progress: Progress) -> IO[bytes]:
+        """The source's dump in a temporary file, which the caller closes."""
+        try:
+            with contextlib.ExitStack() as stack:
+                file = stack.enter_context(tempfile.TemporaryFile())
+                self._write_dump(file, progress)
+                file.flush()
+                stack.pop_all()
+        except OSError as error:
+            raise no_room("the source's dump", error) from error
+        return file
+
+    def _write_dump(self, file: IO[bytes], progress: Progress) -> None:
+        """The dump's header gives either its size or the mark that ends it."""
         header = self._line()
         if header.startswith(b"$EOF:"):
             progress.begin("receiving the dump")
@@ -201,7 +224,8 @@ class Replica:
                         continue
                 heard = time.monotonic()
                 self._spool.put(data)
+            self._spool.fail(Interrupted(f"{self._connection.name}: the replication link is closed"))
         except Interrupted as error:
             self._spool.fail(error)
         except OSError as error:
-            self._spool.fail(MigrationError(f"cannot buffer writes in {tempfile.gettempdir()} ({error}): set TMPDIR"))
+            self._spool.fail(no_room("the source's writes", error))

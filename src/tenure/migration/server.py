@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
 from tenure.migration.decoder import decode_payload
+from tenure.migration.large_values import in_parts
 from tenure.migration.report import MigrationError
 from tenure.migration.values import Entry, Unsupported, now_ms
 
@@ -166,6 +167,12 @@ class Server:
 
     def read(self, database: int, keys: list[bytes]) -> Iterator[Entry | None]:
         """The entries of these keys; None for a key that does not exist."""
+        # Redis counts unsent replies as used memory. Hundreds of large values at once would make it evict keys.
+        sizes = self.run(database, [(b"MEMORY", b"USAGE", key) for key in keys])
+        for part in in_parts(zip(keys, sizes, strict=True), lambda pair: pair[1] if isinstance(pair[1], int) else 0):
+            yield from self._read_at_once(database, [key for key, _ in part])
+
+    def _read_at_once(self, database: int, keys: list[bytes]) -> Iterator[Entry | None]:
         payloads = self.run(database, [(b"DUMP", key) for key in keys])
         name, base_ms = (b"PEXPIRETIME", -self.skew_ms) if self.major_version >= 7 else (b"PTTL", now_ms())
         expiries = self.run(database, [(name, key) for key in keys])
@@ -176,4 +183,4 @@ class Server:
                 yield None
             else:
                 expires_ms = None if expiry == NO_TTL else held_ttls.released(expiry) + base_ms
-                yield Entry(database, key, decode_payload(payload), expires_ms)
+                yield Entry(database, key, decode_payload(payload, self.skew_ms), expires_ms)

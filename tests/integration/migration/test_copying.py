@@ -3,6 +3,7 @@
 import gzip
 import io
 import random
+import subprocess
 
 import pytest
 import redis
@@ -10,7 +11,7 @@ from tests.integration.redis.cluster import wait_until
 from tests.ports import free_port
 
 from tenure import Config
-from tenure.migration import copying, server
+from tenure.migration import copying, decoder, server
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.values import contents, now_ms
@@ -132,13 +133,48 @@ def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
     assert member("KEYS *") == [b"near"]
 
 
-def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, monkeypatch):
-    source = start()
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, program, monkeypatch, tmp_path):
+    source, expected = start(program), Report(1)
     source("SET session 1 EX 1000")
-    for module in (copying, server):
+    if source.knows("HEXPIRE"):
+        source("HSET hash f v")
+        source("HEXPIRE hash 1000 FIELDS 1 f")
+        expected.refused["b'hash'"] = copying.FIELD_TTLS
+    for module in (copying, decoder, server):
         monkeypatch.setattr(module, "now_ms", lambda: now_ms() + 86_400_000)
-    assert copy(source.url, member) == Report(1)
-    assert 900 < member("TTL session") < 1100
+    for origin in (source.url, saved(source)):
+        member("FLUSHALL")
+        assert copy(origin, member) == expected
+        assert 900 < member("TTL session") < 1100
+    assert copying.copy_to_file(member.url, tmp_path / "dump.rdb", Notes(), replace=False, check=True) == Report(1)
+    assert 900 < start("redis-server", "--dir", str(tmp_path))("TTL session") < 1100
+
+
+def test_reading_large_values_makes_the_source_evict_nothing(start, tmp_path):
+    source = start("redis-server", "--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru", "--rdbcompression", "no")
+    for n in range(100):
+        source("SET", n, bytes(100_000))
+    report = copying.copy_to_file(source.url, tmp_path / "out.rdb", Notes(), replace=False, check=False)
+    assert (report.copied, source.info("stats")["evicted_keys"]) == (100, 0)
+
+
+def test_a_dump_that_redis_cli_wrote_to_a_pipe_is_imported(start, member, tmp_path):
+    source, file = start(), tmp_path / "piped.rdb"
+    source("SET name some-value")
+    piped = subprocess.run(["redis-cli", "-p", str(source.port), "--rdb", "-"], capture_output=True, check=True).stdout
+    file.write_bytes(piped.replace(b"some-value", b"same-value"))
+    with pytest.raises(MigrationError, match="checksum does not match"):
+        copy(file, member)
+    file.write_bytes(piped)
+    assert copy(file, member) == Report(1)
+
+
+def test_the_base_of_an_append_only_log_is_no_complete_copy(start, member):
+    source = start("redis-server", "--appendonly", "yes")
+    source("SET later 1")
+    (base,) = source.dump_file.parent.glob("*/*.base.rdb")
+    assert list(copy(base, member).refused.values()) == [copying.AOF_BASE]
 
 
 def test_a_full_target_ends_the_copy(start):
@@ -183,7 +219,7 @@ def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
         data = bytearray(whole)
         data[dice.randrange(len(data))] = dice.randrange(256)
         try:
-            for entry in DumpFile(io.BytesIO(data + bytes(8)), "dump").entries(Notes(), "reading"):
+            for entry in DumpFile(io.BytesIO(data + bytes(8)), "dump", 0).entries(Notes(), "reading"):
                 contents(entry.value)
         except MigrationError:
             refused += 1

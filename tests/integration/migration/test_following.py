@@ -10,15 +10,17 @@ from tests.integration.redis.cluster import wait_until
 from tests.ports import free_port
 
 from certificates import Authority
+from tenure import Config
 from tenure.migration import following
 from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
-from tenure.migration.replica import CommandParser
+from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
 from tenure.migration.server import CHECKPOINT, Server
+from tenure.testing import Cluster
 
 from .data import assert_equal, fill, writing
-from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, command_line, tenure
+from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, client_of, command_line, tenure
 
 KEYS = int(os.environ.get("TENURE_MIGRATION_KEYS", "500"))
 
@@ -153,15 +155,63 @@ def test_writes_to_the_target_are_reported_and_kept(start, member):
     assert member("MGET shared extra") == [b"ours", b"1"]
 
 
-@pytest.mark.long
-def test_a_switch_without_the_source_starts_the_ttls_and_says_so(start, member, monkeypatch):
-    monkeypatch.setattr(following, "RETRY_S", 0)
-    monkeypatch.setattr("tenure.migration.connection.RETRY_S", 1)
+def test_a_switch_without_the_source_keeps_what_has_arrived_and_starts_the_ttls(start, member, monkeypatch):
     source = start()
     source("SET session 1 EX 7200")
-    report = follow(source, member, lambda: os.kill(source.info("server")["process_id"], signal.SIGKILL))
+    arrived, put = [], Spool.put
+    monkeypatch.setattr(Spool, "put", lambda spool, data: (put(spool, data), arrived.append(data)))
+
+    def write_and_die():
+        source("SET last 1")
+        wait_until(lambda: any(b"last" in data for data in arrived))
+        monkeypatch.setattr(following, "RETRY_S", 0)
+        monkeypatch.setattr("tenure.migration.connection.RETRY_S", 0.3)
+        os.kill(source.info("server")["process_id"], signal.SIGKILL)
+
+    report = follow(source, member, write_and_die)
     assert list(report.refused) == ["the source's last writes"]
     assert 0 < member("TTL session") <= 7200
+    assert member("GET last") == b"1"
+
+
+def test_a_source_that_restarts_from_an_old_dump_during_the_switch_overwrites_nothing(start, member):
+    source = start("redis-server", "--rename-command", "APPEND", "ATTACH")  # a refused command makes the switch repair
+    source("SET balance old")
+    source("SAVE")
+    source("SET balance new")
+    process = source.info("server")["process_id"]
+
+    class Restarting(Notes):
+        def begin(self, activity, total=None):
+            if activity == "finding differences":
+                os.kill(process, signal.SIGKILL)
+                os.waitid(os.P_PID, process, os.WEXITED | os.WNOWAIT)
+                start("redis-server", "--port", str(source.port), "--dir", str(source.dump_file.parent))
+
+    with pytest.raises(MigrationError, match="If the source has lost its data"):
+        follow(source, member, lambda: source("ATTACH other 1"), Restarting())
+    assert member("GET balance") == b"new"
+
+
+def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start):
+    source = start()
+    with (
+        Cluster(1, redis=True, config=Config(max_unit_bytes=1 << 20)) as small,
+        client_of(small.leader.engine) as target,
+    ):
+        report = follow(source, target, lambda: source.mset({"large": bytes(2 << 20), "small": 1}))
+        assert (list(report.refused), report.different, target("KEYS *")) == (["b'large'"], [], [b"small"])
+
+
+def test_a_temporary_folder_without_room_is_named(start, member):
+    source = start("redis-server", "--rdbcompression", "no")
+    source("SET large", bytes(1 << 20))
+    with subprocess.Popen(
+        ["prlimit", "--fsize=500000", *command_line("import", "--follow", source.url, member.url)],
+        stderr=subprocess.PIPE,
+    ) as importer:
+        assert b"set TMPDIR" in importer.communicate()[1]
+    assert (importer.returncode, member("DBSIZE")) == (2, 0)
 
 
 def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member):
