@@ -51,6 +51,12 @@ def test_linearizable_is_0(file: Path) -> None:
     assert done.stdout.startswith("linearizable: 2 operations")
 
 
+def test_a_byte_order_mark_changes_nothing(file: Path) -> None:
+    write_history(file, [SET, READ])
+    file.write_text(file.read_text(), encoding="utf-8-sig", newline="\r\n")
+    assert tenure("check-history", str(file)).stdout.startswith("linearizable: 2 operations")
+
+
 def test_violation_is_1_and_explained(file: Path) -> None:
     write_history(file, [SET, STALE])
     done = tenure("check-history", str(file))

@@ -25,6 +25,7 @@ EXIT_REFUSED = 1
 @click.option("--only-first", is_flag=True, help="Remove all secrets except the first.")
 def secret(file: Path, add: bool, only_first: bool) -> None:
     """Write a new secret to FILE, readable by its owner only. Copy the file to every member and nowhere else."""
+    from tenure._net.tls import MAX_SECRETS
     from tenure.engine.credentials import new_secret, read_secrets
     from tenure.errors import CredentialsError
 
@@ -34,6 +35,8 @@ def secret(file: Path, add: bool, only_first: bool) -> None:
         kept = read_secrets(file) if add or only_first else []
         if only_first:
             write(file, kept[:1], anew=False)
+        elif len(kept) == MAX_SECRETS:
+            leave(f"{file} has {MAX_SECRETS} secrets, and members accept no more: --only-first removes the old ones")
         else:
             write(file, [new_secret(), *kept], anew=not add)
     except FileExistsError:

@@ -32,6 +32,7 @@ linearizability.
 
 from __future__ import annotations
 
+import codecs
 import json
 import os
 import threading
@@ -255,7 +256,9 @@ def read_stream(stream: IO[bytes], path: str | None, max_operations: int) -> Ite
         number += 1
         if len(raw) > MAX_LINE_BYTES:
             raise HistoryError(f"the line is longer than {MAX_LINE_BYTES} bytes", path=path, line=number)
-        if raw.isspace():
+        if number == 1:
+            raw = raw.removeprefix(codecs.BOM_UTF8)
+        if not raw.strip():
             continue
         count += 1
         if count > max_operations:

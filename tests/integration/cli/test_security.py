@@ -137,6 +137,14 @@ def test_a_secret_is_made_renewed_and_never_overwritten(tmp_path):
     assert tenure("secret", str(tmp_path / "none"), "--add").returncode == 1
 
 
+def test_a_secret_is_not_added_if_members_would_refuse_the_file(tmp_path):
+    file, secrets = tmp_path / "cluster.secret", [str(n) * 32 for n in range(8)]
+    file.write_text("\n".join(secrets))
+    file.chmod(0o600)
+    assert "--only-first" in tenure("secret", str(file), "--add").stderr
+    assert read_secrets(file) == secrets
+
+
 def test_what_is_lacking_for_other_machines_is_said(tmp_path):
     flags = ["--id", "1", "--cluster", "c", "--directory", str(tmp_path / "d")]
     with socket.create_server(("127.0.0.1", 0)) as taken:

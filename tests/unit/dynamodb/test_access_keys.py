@@ -71,3 +71,11 @@ def test_a_file_that_changes_is_read_again(tmp_path, caplog):
     written(tmp_path, keys("AKIDLAST"))
     assert file.renewed()
     assert file.secrets == {"AKIDLAST": "s"}
+
+
+@pytest.mark.parametrize(("secret", "warns"), [('"abc"', True), ("abc  # since May", True), ("a#b c", False)])
+def test_quotes_and_comments_in_a_key_are_pointed_out(tmp_path, caplog, secret, warns):
+    path = written(tmp_path, f"[shop]\naws_access_key_id = AKID\naws_secret_access_key = {secret}\n")
+    assert read_access_keys(path) == {"AKID": secret}
+    assert ("profile shop: quotes or a comment" in caplog.text) == warns
+    assert secret not in caplog.text

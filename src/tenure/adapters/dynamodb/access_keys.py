@@ -8,6 +8,7 @@ from __future__ import annotations
 import configparser
 import logging
 import os
+import re
 from typing import TYPE_CHECKING
 
 from tenure.engine.credentials import read_private
@@ -21,6 +22,7 @@ __all__ = ["KeyFile", "read_access_keys"]
 logger = logging.getLogger("tenure.dynamodb")
 
 NAMES = ("aws_access_key_id", "aws_secret_access_key")
+AMBIGUOUS = re.compile(r"""^["']|\s[#;]""")  # some SDKs remove quotes and comments from a value, and others do not
 
 
 def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -> dict[str, str]:
@@ -40,6 +42,9 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
         raise CredentialsError(
             f"{field}: {path} needs profiles, each with {' and '.join(NAMES)}", path=str(path), field=field
         )
+    for profile, pair in zip(profiles.sections(), pairs, strict=True):
+        if any(map(AMBIGUOUS.search, pair)):
+            logger.warning("%s, profile %s: quotes or a comment count as a part of the key; remove them", path, profile)
     return dict(pairs)
 
 
