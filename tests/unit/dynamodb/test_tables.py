@@ -289,7 +289,7 @@ def test_what_terraform_and_others_ask_besides(table):
     )
     assert table("DescribeLimits")["AccountMaxReadCapacityUnits"] > 0
     assert table("DescribeEndpoints")["Endpoints"][0]["Address"] == "here"
-    with refused("UnknownOperationException"):
+    with refused("UnknownOperationException", "'ExecuteStatement' is not supported"):
         table("ExecuteStatement", Statement="SELECT 1")
 
 

@@ -145,7 +145,8 @@ class Service:
         try:
             entry = OPERATIONS.get(target)
             if entry is None:
-                raise ApiError("UnknownOperationException", "")
+                name = target.rpartition(".")[2][:100]
+                raise ApiError("UnknownOperationException", f"The operation {name!r} is not supported by tenure")
             request = entry.read(body)
             circumstances = Circumstances(date(self.space), self.region, self.account, address)
             prepared = entry.prepare(request, circumstances)
