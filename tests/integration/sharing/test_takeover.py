@@ -18,7 +18,7 @@ from tests.ports import free_addresses
 
 import tenure
 from tenure.coordinator.sharing import link
-from tenure.errors import Timeout
+from tenure.errors import MemberFailed, OutcomeUnknown, Timeout
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -133,6 +133,19 @@ def test_the_keeper_starts_without_slow_imports():
     program = "import sys, tenure.coordinator.sharing.keeping; print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True).stdout.split()
     assert not {"asyncio", "ssl", "tenure.coordinator.keyvalue"} & set(modules)
+
+
+def test_a_holder_that_cannot_write_files_says_so_and_can_be_replaced(holder, directory, caplog):
+    holder.do("import resource; store.increment('n'); resource.setrlimit(resource.RLIMIT_FSIZE, (10, 10))")
+    with tenure.open(directory, shared=True) as store:
+        assert "File too large" in caplog.text  # of the slot page
+        with pytest.raises((OutcomeUnknown, MemberFailed)):  # the member may have failed before
+            store.increment("other")
+        with pytest.raises(MemberFailed):
+            store.increment("n")
+        holder.kill()
+        holder.wait()
+        assert store.increment("n") == 2
 
 
 def test_greenlets_start_the_keeper_too(holder, worker, directory):

@@ -158,6 +158,8 @@ class Holder:
                 memory = private_descriptors(self._exporter.admit)
             except Closed as error:  # the process still attaches, so that its calls learn why the member has failed
                 welcome["not_exported"] = str(error)
+            except OSError as error:
+                welcome["not_exported"] = f"the holder cannot share it: {error}"
         try:
             send(connection, welcome, [self._door.fileno(), *(one.fileno() for one in memory)])
         finally:
