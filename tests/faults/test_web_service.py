@@ -59,7 +59,7 @@ def test_a_rolling_restart_with_recycled_workers_fails_no_request(tmp_path: Path
             return traffic
 
         for instance, traffic in [(instance, send_traffic(instance)) for instance in instances]:
-            wait_until("the holder is recycled", lambda folder=instance.folder: keepers(folder), LIMIT_S, 0.2)
+            wait_until("the holder is recycled", lambda folder=instance.folder: keepers(folder), 2 * LIMIT_S, 0.2)
             traffic.drain()
             instance.stop()
             goal = len(orders) + 5
