@@ -171,3 +171,14 @@ def test_a_rotated_list_of_one_element_keeps_its_ttl(beside: Beside) -> None:
 def test_a_blocking_move_from_another_type_is_refused_once(beside: Beside) -> None:
     beside.call(b"SET", b"k", b"v")
     assert beside.call(b"BLMOVE", b"k", b"l", b"LEFT", b"LEFT", b"1").count(b"WRONGTYPE") == 1
+
+
+@pytest.mark.parametrize(("command", "end"), [(b"LMPOP", b"left"), (b"ZMPOP", b"MAX")])
+def test_a_pop_from_several_keys_checks_its_arguments_as_redis_does(beside: Beside, command: bytes, end: bytes) -> None:
+    beside.call(b"RPUSH", b"LMPOP", *(b"%d" % i for i in range(20)))
+    beside.call(b"ZADD", b"ZMPOP", *(b"%d" % (i // 2) for i in range(40)))
+    endings = [b"", b"COUNT", b"count 2", b"COUNT 0", b"COUNT x", b"other 2", b"COUNT 2 COUNT 3", b"COUNT 0 more"]
+    for keys in (b"2", b"0", b"1", b"3", b"9", b"x"):
+        for word in (end, b"middle"):
+            for ending in endings:
+                beside.call(command, keys, b"missing", command, word, *ending.split())

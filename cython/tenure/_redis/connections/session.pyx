@@ -386,7 +386,7 @@ declare_session(
     b"role", SESSION_ROLE, 1, FLAG_FAST | FLAG_NO_SCRIPT | FLAG_ADMIN, GROUP_SERVER, b"2.8.12",
     b"Tells whether this member leads, and where the others are.")
 declare_session(b"select", SESSION_SELECT, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0",
-        b"Changes the database of the connection.")
+                b"Changes the database of the connection.")
 declare_session(
     b"sentinel", SESSION_SENTINEL, -2, FLAG_ADMIN, GROUP_SERVER, b"2.8.4",
     b"Returns the leader's address, as Redis Sentinel does.")
