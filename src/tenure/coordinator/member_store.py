@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tenure.engine.front_ends import FrontEndFactory
     from tenure.engine.native import NativeEngine
 
-__all__ = ["Store", "free_addresses", "open_member"]
+__all__ = ["Store", "free_addresses", "open_member", "start_admin"]
 
 
 class Store(KeyValue):
@@ -80,6 +80,15 @@ class Store(KeyValue):
         return f"<Store of {self.engine!r}>"
 
 
+def start_admin(
+    engine: NativeEngine, coordinator: Coordinator, given: MemberArguments
+) -> contextlib.AbstractContextManager[object]:
+    """Start the admin endpoint that `given` asks for. No other code of this package may import `tenure.admin`."""
+    from tenure.admin.embedded import start_configured_endpoint
+
+    return start_configured_endpoint(engine, coordinator, given)
+
+
 def open_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
 ) -> Store:
@@ -88,9 +97,7 @@ def open_member(
     try:
         store = Store(engine)
         if given.admin is not None:
-            from tenure.admin.embedded import start_configured_endpoint
-
-            store._endpoints.enter_context(start_configured_endpoint(engine, store.coordinator, given))
+            store._endpoints.enter_context(start_admin(engine, store.coordinator, given))
         return store
     except BaseException:
         engine.close(graceful=False)

@@ -76,10 +76,10 @@ class Holder:
             stack.callback(self.engine.close, graceful=False)
             self._endpoints = stack.enter_context(contextlib.ExitStack())
             if given.admin is not None:
-                from tenure.admin.embedded import start_configured_endpoint
                 from tenure.coordinator.coordinator import Coordinator
+                from tenure.coordinator.member_store import start_admin
 
-                self._endpoints.enter_context(start_configured_endpoint(self.engine, Coordinator(self.engine), given))
+                self._endpoints.enter_context(start_admin(self.engine, Coordinator(self.engine), given))
             stack.callback(directory.remove_socket)
             directory.listen(self._listener)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
