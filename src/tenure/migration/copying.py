@@ -19,7 +19,8 @@ from tenure.migration.connection import ErrorReply, display_name, retrying
 from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
-from tenure.migration.large_values import PART_BYTES, in_parts, oversized, write_in_parts
+from tenure.migration.large_values import oversized, write_in_parts
+from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.server import Server
 from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes

@@ -7,41 +7,23 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration.connection import ErrorReply
 from tenure.migration.encoder import encode
+from tenure.migration.parts import in_parts
 from tenure.migration.values import Collection, Stream
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Iterable, Iterator
 
     from tenure.migration.connection import Command
     from tenure.migration.server import Server
 
-T = TypeVar("T")
-
-PART_BYTES = 1 << 20
-PART_ELEMENTS = 1000
 ADD = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
 HASH_TAG = re.compile(rb"[^{]*\{[^}]+\}")
 BUSY_KEY = ErrorReply("BUSYKEY Target key name already exists.")
-
-
-def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Lists of a bounded length and size. A larger element has a list of its own."""
-    part: list[T] = []
-    total = 0
-    for element in elements:
-        size = size_of(element)
-        if part and (total + size > PART_BYTES or len(part) == PART_ELEMENTS):
-            yield part
-            part, total = [], 0
-        part.append(element)
-        total += size
-    if part:
-        yield part
 
 
 def command_bytes(command: Command) -> int:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
 from tenure.migration.decoder import decode_payload
-from tenure.migration.large_values import in_parts
+from tenure.migration.parts import in_parts
 from tenure.migration.report import MigrationError
 from tenure.migration.values import Entry, Unsupported, now_ms
 

@@ -1,0 +1,28 @@
+"""Splits a sequence into parts that are small enough for one command or one pipeline."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+T = TypeVar("T")
+
+PART_BYTES = 1 << 20
+PART_ELEMENTS = 1000
+
+
+def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Lists of a bounded length and size. A larger element has a list of its own."""
+    part: list[T] = []
+    total = 0
+    for element in elements:
+        size = size_of(element)
+        if part and (total + size > PART_BYTES or len(part) == PART_ELEMENTS):
+            yield part
+            part, total = [], 0
+        part.append(element)
+        total += size
+    if part:
+        yield part
