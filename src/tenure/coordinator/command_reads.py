@@ -28,7 +28,7 @@ __all__ = ["CommandReads"]
 
 NO_KEY = -2  # a reply of PTTL
 WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
-SHORTEST_PAUSE_S, LONGEST_PAUSE_S = 0.002, 0.05  # between two polls of a watcher
+SHORTEST_PAUSE_S, LONGEST_PAUSE_S = 0.002, 0.025  # between two polls of a watcher
 
 
 class CommandReads(Backend):
