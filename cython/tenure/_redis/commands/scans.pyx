@@ -43,6 +43,11 @@ cdef void set_pattern(Scan* s, Key pattern) noexcept nogil:
     s.prefix = pattern_prefix(pattern)
 
 
+cdef inline void begin_scan(Scan* s) noexcept nogil:
+    memset(s, 0, sizeof(Scan))
+    s.prefix.bytes = b""        # memcmp may not be given NULL, not even for no bytes
+
+
 cdef inline bint has_prefix(const Scan* s, Key key) noexcept nogil:
     return key.size >= s.prefix.size and memcmp(key.bytes, s.prefix.bytes, s.prefix.size) == 0
 
@@ -104,7 +109,7 @@ cdef void keys(Call* c) noexcept nogil:
     cdef Vec[Key] found
     cdef Scan s
     memset(&found, 0, sizeof(found))
-    memset(&s, 0, sizeof(s))
+    begin_scan(&s)
     s.count = UINT64_MAX
     set_pattern(&s, c.arguments[1])
     if scan_keys(c, &s, &found):
@@ -174,7 +179,7 @@ cdef void scan(Call* c) noexcept nogil:
     cdef Vec[Key] found
     cdef Scan s
     memset(&found, 0, sizeof(found))
-    memset(&s, 0, sizeof(s))
+    begin_scan(&s)
     if not take_place(c, c.arguments[1], &s.place) or not take_options(c, 2, True, &s):
         return
     if scan_keys(c, &s, &found):
@@ -248,7 +253,7 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
     cdef Item* item
     cdef Scan s
     memset(&found, 0, sizeof(found))
-    memset(&s, 0, sizeof(s))
+    begin_scan(&s)
     if not take_place(c, c.arguments[2], &s.place):
         return
     item = find_typed(c, c.arguments[1], type, &refused)
