@@ -140,4 +140,4 @@ def test_a_member_that_strangers_would_reach_does_not_start(tmp_path, keys):
         *("--member", f"1=127.0.0.1:{peer}", "--dynamodb", f"0.0.0.0:{port}", "--dynamodb-keys-file", keys),
     )
     assert done.returncode == 2
-    assert "it needs TLS" in done.stderr
+    assert "can reach needs TLS" in done.stderr

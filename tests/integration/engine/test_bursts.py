@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+import timeit
 
 from tenure._redis.codec import decode, encode
 from tenure._store.machine import KeyValueMachine
@@ -17,9 +18,8 @@ def test_a_burst_of_costly_requests_costs_no_leadership(clusters):
     leader = cluster.leader()
     leader.propose(encode((b"SETBIT", b"bits", b"%d" % (2**27 - 1), b"1")), timeout=20)
     count = encode((b"BITCOUNT", b"bits"))  # of 16 MiB
-    begun = time.monotonic()
-    leader.propose(count)
-    many = int(4 * FAST.election_timeout_s / (time.monotonic() - begun)) + 1
+    each_s = min(timeit.repeat(lambda: leader.propose(count), number=1, repeat=5))  # a busy machine delays some
+    many = int(4 * FAST.election_timeout_s / each_s) + 1
     term = leader.status().term
 
     async def burst():
