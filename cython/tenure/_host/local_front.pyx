@@ -379,17 +379,22 @@ cdef class LocalFrontEnd(FrontEnd):
 def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
     """Send a request and wait for its reply, releasing the GIL only once: busy threads delay each return to it.
 
-    Returns how many bytes were sent, and those that have arrived. It stops at the first obstacle, such as a signal or an
-    error, and the caller continues from there.
+    Returns how many bytes were sent, and the reply as (code, index, term, answer). It stops at the first obstacle, such as
+    a signal, an error or a long reply. Then it returns the bytes that have arrived instead, and the caller continues.
     """
     cdef const char* data = frame
     cdef ssize_t size = len(frame), sent, received = 0
     cdef char room[FIRST_BYTES]
     cdef pollfd readable
+    cdef ReplyHead head
     readable.fd = fd
     readable.events = POLLIN
     with nogil:
         sent = send(fd, data, size, MSG_DONTWAIT | MSG_NOSIGNAL)
         if sent == size and poll(&readable, 1, wait_ms) > 0:
             received = recv(fd, room, FIRST_BYTES, MSG_DONTWAIT)
+    if received >= <ssize_t>sizeof(ReplyHead):
+        memcpy(&head, room, sizeof(ReplyHead))
+        if <size_t>received == sizeof(ReplyHead) + head.size:
+            return sent, (head.code, head.index, head.term, room[sizeof(ReplyHead):received])
     return max(sent, 0), room[:max(received, 0)]

@@ -176,8 +176,8 @@ class Remote(CommandReads):
         return await self.in_thread(partial(self.dispatch_once, request, timeout=timeout_s), waits=waits)
 
     def _call(self, session: Session, request: bytes, timeout_s: float | None) -> ProposalResult:
-        with session.numbered(request) as numbered:
-            return ProposalResult(0, 0, self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
+        answer = session.once(request, lambda numbered: self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
+        return ProposalResult(0, 0, answer)
 
     async def in_thread(self, call: Callable[[], T], *, waits: bool = False) -> T:
         """Run a blocking call on a worker thread. `waits`: it may block for as long as its caller waits."""

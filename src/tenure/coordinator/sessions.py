@@ -9,18 +9,19 @@ from __future__ import annotations
 import math
 import secrets
 import threading
-from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import deduplication
 from tenure.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Callable
 
 
 __all__ = ["REPEATED_S", "Session"]
+
+T = TypeVar("T")
 
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
 UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
@@ -36,29 +37,54 @@ class Session:
         self._oldest = 1  # no earlier number is open
         self._open: dict[int, float] = {}  # until when each request may arrive at a member
 
-    @contextmanager
-    def numbered(self, request: bytes) -> Iterator[bytes]:
-        """Give a request its number.
+    def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
+        """Give a request its number and pass it to `send`, which may send it any number of times.
 
-        Within the block it may be sent any number of times, and takes effect only once.
+        A context manager would serve both this and asyncio, but it makes each write several microseconds slower.
         """
-        is_over, number = False, 0
+        ticket: list[int] = []
+        is_over = False
         try:
-            with self._lock:
-                self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
-                self._open[number] = math.inf
-                oldest, now = self._oldest, now_s()
-                while self._open.get(oldest, -math.inf) < now:
-                    self._open.pop(oldest, None)
-                    oldest += 1
-                self._oldest = oldest
-            yield deduplication.encode_for_client(self._id, number, oldest, request)
+            result = send(self._begin(request, ticket))
             is_over = True
+            return result
         except Exception as error:
             is_over = not isinstance(error, OutcomeUnknown)
             raise
         finally:
-            if is_over:
-                self._open.pop(number, None)
-            elif number:
-                self._open[number] = now_s() + UNDER_WAY_S
+            for number in ticket:
+                if is_over:
+                    self._open.pop(number, None)
+                else:
+                    self._open[number] = now_s() + UNDER_WAY_S
+
+    async def once_for_asyncio(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
+        """See `once`."""
+        ticket: list[int] = []
+        is_over = False
+        try:
+            result = await send(self._begin(request, ticket))
+            is_over = True
+            return result
+        except Exception as error:
+            is_over = not isinstance(error, OutcomeUnknown)
+            raise
+        finally:
+            for number in ticket:
+                if is_over:
+                    self._open.pop(number, None)
+                else:
+                    self._open[number] = now_s() + UNDER_WAY_S
+
+    def _begin(self, request: bytes, ticket: list[int]) -> bytes:
+        """Return the numbered request. The number goes into `ticket`, so that an interrupted caller has it, too."""
+        with self._lock:
+            self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
+            self._open[number] = math.inf
+            ticket += (number,)
+            oldest, now = self._oldest, now_s()
+            while self._open.get(oldest, -math.inf) < now:
+                self._open.pop(oldest, None)
+                oldest += 1
+            self._oldest = oldest
+        return deduplication.encode_for_client(self._id, number, oldest, request)

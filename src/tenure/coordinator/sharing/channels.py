@@ -84,13 +84,15 @@ class Channel(Frames):
         failure, self.broken = LOST, True
         try:
             sent, arrived = exchange(self.socket.fileno(), frame, wait_ms)
+            if isinstance(arrived, tuple):
+                self.broken = False
+                return arrived
             if sent < len(frame):
                 failure = NOT_SENT
                 self._send(memoryview(frame)[sent:], deadline)
                 failure = LOST
             self._input += arrived
-            found = self._next_reply()
-            reply = self._wait(deadline, is_closed) if found is None else found[1]
+            reply = self._wait(deadline, is_closed)
             if reply is None:
                 grace = now_s() + GRACE_S
                 self._send(REQUEST.pack(0, GIVE_UP, self._tag), grace)
@@ -146,15 +148,16 @@ class AsyncChannel(Frames):
         tag = self._tag = self._tag + 1
         reply: asyncio.Future[Reply] = self._loop.create_future()
         self._pending[tag] = reply
-        self._check_later(tag, deadline, is_closed)
         try:
             self._send(REQUEST.pack(len(request), kind, tag) + request)
+            self._check_later(tag, deadline, is_closed)  # after sending, so that the member works meanwhile
             return await reply
         except asyncio.CancelledError:
             self._send(REQUEST.pack(0, GIVE_UP, tag))
             raise
         finally:
-            self._timers.pop(tag).cancel()
+            if (timer := self._timers.pop(tag, None)) is not None:
+                timer.cancel()
             del self._pending[tag]
 
     def _check_later(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:

@@ -149,7 +149,7 @@ class MappedBackend(SocketBackend):
         if reader is not None:
             if (state := reader.hold()).is_settled(database):
                 return state
-            Attempts(self, Call.READ, commands.settle_all(database), left_of(deadline)).run()
+            Attempts(self, Call.READ, left_of(deadline)).run(commands.settle_all(database))
             reader = self._fenced(deadline)
         return super().hold(timeout_s, database) if reader is None else reader.hold()
 
@@ -195,7 +195,7 @@ class MappedBackend(SocketBackend):
         if reader is not None:
             if (state := reader.hold()).is_settled(database):
                 return state
-            await Attempts(self, Call.READ, commands.settle_all(database), left_of(deadline)).run_for_asyncio()
+            await Attempts(self, Call.READ, left_of(deadline)).run_for_asyncio(commands.settle_all(database))
             reader = await self._fenced_for_asyncio(deadline)
         return await super().hold_for_asyncio(timeout_s, database) if reader is None else reader.hold()
 

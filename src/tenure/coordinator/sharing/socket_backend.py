@@ -44,6 +44,7 @@ EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
 EXPLANATION_KEPT_S = 1.0
 LONGEST_S = 1e6  # that a socket accepts as its time limit
 ANY_FATE = "it may take effect now, later or never"
+WRITE = Call.WRITE  # looking a member up in its enum is slow
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 
 
@@ -80,7 +81,7 @@ class SocketBackend(CommandReads):
 
     def attachment(self, timeout_s: float | None) -> Attachment:
         """Return the current attachment; during a takeover, wait for the next one."""
-        attempts = Attempts(self, Call.READ, b"", timeout_s)
+        attempts = Attempts(self, Call.READ, timeout_s)
         while (attachment := attempts.link.attachment) is None:
             time.sleep(attempts.failed(Code.CLOSED))
         return attachment
@@ -108,34 +109,34 @@ class SocketBackend(CommandReads):
     # ---------------------------------------------------------------------------------------------------------- threads
 
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
-        """See `Backend`."""
-        link = self.link()
-        with made_repeatable(link, request) as sent:
-            return Attempts(self, Call.WRITE, sent, timeout, link).run()
+        """See `Backend`. A lock's request needs no number: a repetition finds the same holder."""
+        attempts = Attempts(self, WRITE, timeout)
+        return attempts.run(request) if locks.kind_of(request) else attempts.link.session.once(request, attempts.run)
 
     def fence(self, timeout_s: float | None) -> int:
         """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
-        return Attempts(self, Call.READ, b"", timeout_s).run().index
+        return Attempts(self, Call.READ, timeout_s).run(b"").index
 
     def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `CommandReads`."""
-        return outcome(Attempts(self, Call.READ, encode(words), timeout_s).run())
+        return outcome(Attempts(self, Call.READ, timeout_s).run(encode(words)))
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
         """See `Backend`."""
-        link = self.link()
-        with made_repeatable(link, request) as sent:
-            return await Attempts(self, Call.WRITE, sent, timeout_s, link).run_for_asyncio()
+        attempts = Attempts(self, WRITE, timeout_s)
+        if locks.kind_of(request):
+            return await attempts.run_for_asyncio(request)
+        return await attempts.link.session.once_for_asyncio(request, attempts.run_for_asyncio)
 
     async def fence_for_asyncio(self, timeout_s: float | None) -> int:
         """See `fence`."""
-        return (await Attempts(self, Call.READ, b"", timeout_s).run_for_asyncio()).index
+        return (await Attempts(self, Call.READ, timeout_s).run_for_asyncio(b"")).index
 
     async def read_for_asyncio(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `CommandReads`."""
-        return outcome(await Attempts(self, Call.READ, encode(words), timeout_s).run_for_asyncio())
+        return outcome(await Attempts(self, Call.READ, timeout_s).run_for_asyncio(encode(words)))
 
     async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
         """See `Backend`. Each read of the state blocks the event loop for a round trip."""
@@ -146,7 +147,7 @@ class SocketBackend(CommandReads):
 
     def obstacle(self) -> str:
         """See `Backend`."""
-        return Attempts(self, Call.READ, b"", None)._obstacle(b"")
+        return Attempts(self, Call.READ, None)._obstacle(b"")
 
     def state_hash(self) -> int:
         """See `Backend`."""
@@ -158,7 +159,7 @@ class SocketBackend(CommandReads):
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""
-        attempts = Attempts(self, Call.READ, b"", named.get("timeout"))
+        attempts = Attempts(self, Call.READ, named.get("timeout"))
         while True:
             try:
                 return ask_once(
@@ -170,11 +171,6 @@ class SocketBackend(CommandReads):
                 if not repeatable:
                     raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
             time.sleep(attempts.failed(Code.CLOSED))
-
-
-def made_repeatable(link: Link, request: bytes) -> contextlib.AbstractContextManager[bytes]:
-    """A lock's request needs no number: a repetition finds the same holder."""
-    return contextlib.nullcontext(request) if locks.kind_of(request) else link.session.numbered(request)
 
 
 def ask_once(link: Link, call: object, timeout_s: float) -> Any:
@@ -195,13 +191,11 @@ class Attempts:
 
     __slots__ = ("_backend", "_begun", "_call", "_in_doubt", "_request", "deadline", "link")
 
-    def __init__(
-        self, backend: SocketBackend, call: Call, request: bytes, timeout_s: float | None, link: Link | None = None
-    ) -> None:
-        self.link = link = link or backend.link()
+    def __init__(self, backend: SocketBackend, call: Call, timeout_s: float | None) -> None:
+        self.link = link = backend.link()
         self._backend = backend
         self._call = call
-        self._request = request
+        self._request = b""
         self._in_doubt = False  # an earlier attempt may have taken effect, whatever later ones are told
         self._begun = now_s()
         if timeout_s is not None:
@@ -209,32 +203,36 @@ class Attempts:
         limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
         if limit_s <= 0:
             raise given_up(call)
-        if len(request) > link.welcome["max_frame_bytes"]:
-            raise self._error(Code.TOO_LARGE, b"")
         self.deadline = self._begun + limit_s
 
-    def run(self) -> ProposalResult:
-        kind = CALL if self._request else FENCE
+    def run(self, request: bytes) -> ProposalResult:
+        self._request = request
+        if len(request) > self.link.welcome["max_frame_bytes"]:
+            raise self._error(Code.TOO_LARGE, b"")
+        kind = CALL if request else FENCE
         while True:
             attachment = self.link.attachment
             reply = (
                 NOT_SENT
                 if attachment is None
-                else attachment.ask(kind, self._request, self.deadline, self._backend.is_closed)
+                else attachment.ask(kind, request, self.deadline, self._backend.is_closed)
             )
             code, index, term, answer = reply
             if code == OK:
                 return ProposalResult(index, term, answer)
             time.sleep(self.failed(code, answer))
 
-    async def run_for_asyncio(self) -> ProposalResult:
-        kind = CALL if self._request else FENCE
+    async def run_for_asyncio(self, request: bytes) -> ProposalResult:
+        self._request = request
+        if len(request) > self.link.welcome["max_frame_bytes"]:
+            raise self._error(Code.TOO_LARGE, b"")
+        kind = CALL if request else FENCE
         while True:
             attachment = self.link.attachment
             reply = (
                 NOT_SENT
                 if attachment is None
-                else await attachment.ask_for_asyncio(kind, self._request, self.deadline, self._backend.is_closed)
+                else await attachment.ask_for_asyncio(kind, request, self.deadline, self._backend.is_closed)
             )
             code, index, term, answer = reply
             if code == OK:
