@@ -163,11 +163,9 @@ class Limiter:
             check_limit(limit)
         if type(per) is not int and type(per) is not float:
             commands.duration_ms("per", per)
-        # Many requests run this, so it saves calls: the lock without `with`, and most keys without `key_bytes`.
+        # Many requests run this, so most keys do without a call of `key_bytes`.
         name = (key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per)
-        lock = self._lock
-        lock.acquire()
-        try:
+        with self._lock:
             now = now_s()
             window = self._windows.get(name)
             if window is None or window.end <= now:
@@ -186,8 +184,6 @@ class Limiter:
                 self._hurry(window)
             window.unconfirmed = ahead
             return new_tuple(Decision, (True, remaining, 0.0 if remaining else window.end - now))
-        finally:
-            lock.release()
 
     def decide(self, key: Key, limit: int, per: float, timeout_s: float | None) -> Decision:
         """Wait for newer counts until the request can be decided."""
