@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import statistics
 import threading
 import time
 
@@ -151,12 +152,12 @@ def test_a_forked_child_does_not_touch_the_store(group):
 
 
 @pytest.mark.figures
-def test_a_read_costs_well_below_a_microsecond(group):
+def test_a_read_costs_a_few_clock_readings(group):
     for i in range(10_000):
         group.call(b"SET", b"key:%d" % i, b"x" * 64)
     get, key = group.machine.get, b"key:5000"
-    best = min(_loop_ns(get, key) for _ in range(20))
-    assert best < 600, f"{best} ns"
+    turns = [_loop_ns(get, key) / _loop_ns(time.clock_gettime_ns, time.CLOCK_MONOTONIC) for _ in range(21)]
+    assert statistics.median(turns) < 3, turns
 
 
 def _loop_ns(get, key) -> float:
