@@ -34,7 +34,7 @@ def test_the_judge_finds_two_holders() -> None:
     assert longest_idle_s(held, "a", 0, 9 * second_ns) == 4.0
 
 
-def test_the_judge_finds_keys_that_end_early_or_late() -> None:
+def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
     def life(*reads: tuple[float, bool]) -> Life:
         return Life("k", 2.0, 0, 1, [(int(at * 1e9), int(at * 1e9) + 1, there) for at, there in reads])
 

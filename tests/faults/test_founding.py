@@ -79,7 +79,7 @@ def group_of(cluster: Cluster, id: int) -> tuple[int, ...]:
 
 
 @pytest.mark.long
-def test_founders_that_start_one_by_one_say_whom_they_wait_for(cluster: Cluster) -> None:
+def test_founders_that_start_one_by_one_name_the_missing_members(cluster: Cluster) -> None:
     cluster.start(2)
     assert "members 1 and 3 " in told(cluster, 2, "founds")
     cluster.start(1)
@@ -98,7 +98,9 @@ def test_founders_that_start_one_by_one_say_whom_they_wait_for(cluster: Cluster)
 
 @pytest.mark.long(keep=1)
 @pytest.mark.parametrize("restarted", [False, True])
-def test_members_that_were_written_into_a_file_found_nothing_beside_data(cluster: Cluster, restarted: bool) -> None:
+def test_members_added_to_the_settings_found_no_second_group_while_one_has_data(
+    cluster: Cluster, restarted: bool
+) -> None:
     everybody = cluster.addresses[1]
     cluster.addresses[1] = {1: everybody[1]}
     cluster.start(1)
@@ -123,7 +125,7 @@ def test_members_that_were_written_into_a_file_found_nothing_beside_data(cluster
     assert read(cluster, cluster.leader(among=(2, 3)), "money") == "100"
 
 
-def test_a_group_of_one_that_lost_its_disk_does_not_begin_anew_beside_what_it_had_become(cluster: Cluster) -> None:
+def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_founding_another(cluster: Cluster) -> None:
     everybody = cluster.addresses[1]
     cluster.addresses[1] = {1: everybody[1]}
     cluster.start(1)
@@ -170,7 +172,7 @@ def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: Cl
     assert not cluster.leaders()
 
 
-def test_a_voter_that_lost_its_disk_elects_nobody(cluster: Cluster) -> None:
+def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: Cluster) -> None:
     """The write is on the dead leader's disk alone: any other leader would have lost it."""
     leader = start_all(cluster)
     emptied, behind = (id for id in cluster.members if id != leader)
@@ -217,7 +219,7 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
 
 
 @pytest.mark.long
-def test_an_operator_may_want_to_be_asked(tmp_path: Path, seed: int) -> None:
+def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_path: Path, seed: int) -> None:
     settings = {"election_timeout_s": 0.6, "heartbeat_s": 0.05, "replace_lost_members": False}
     with Cluster(tmp_path, seed=seed, **settings) as cluster:
         leader = cluster.leader()
@@ -255,7 +257,7 @@ def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(clu
     assert read(cluster, cluster.leader(among=(restored, behind)), "k") == "new"
 
 
-def test_a_copy_learns_what_it_once_acknowledged_and_elects_nobody_who_lacks_it(
+def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledged(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""

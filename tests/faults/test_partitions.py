@@ -129,7 +129,7 @@ def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: i
 
 @pytest.mark.timeout(90)
 @pytest.mark.parametrize("cut", ["deaf_for_the_leader", *(["it_is_not_heard", "it_hears_nothing"] if LONG else [])])
-def test_a_follower_behind_a_one_way_cut_disturbs_nobody(
+def test_a_follower_behind_a_one_way_cut_does_not_depose_the_leader(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str, cut: str
 ) -> None:
     """Fails when a member that does not hear the leader can depose it: without pre-vote and promises its term rises."""
@@ -158,7 +158,9 @@ def test_a_follower_behind_a_one_way_cut_disturbs_nobody(
 
 @pytest.mark.long
 @pytest.mark.timeout(120)
-def test_everybody_is_cut_off_from_everybody(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
+def test_every_member_is_cut_off_from_every_other(
+    tmp_path: Path, book: Book, seed: int, long: bool, network: str
+) -> None:
     """Fails when a cut of seconds outlasts its healing because connections wait for TCP to ask again, which it does 6.4
     and 12.8 s after the cut: with ten seconds instead of two until a connection is given up, that is at 10 s.
     """

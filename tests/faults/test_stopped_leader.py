@@ -184,7 +184,7 @@ def settle_read(
 
 
 @pytest.mark.timeout(120)
-def test_a_leader_that_stood_still_serves_no_stale_read(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
+def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a read is served from a lease that has ended; see the control below."""
     rounds = 50 if long else 10
     tally = Tally()

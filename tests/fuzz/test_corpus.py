@@ -42,7 +42,7 @@ def test_the_corpus_is_replayed(target):
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_seeds_reach_what_is_behind_the_door(made, target):
+def test_seeds_pass_the_input_checks_unless_meant_to_be_refused(made, target):
     for name, data in made[target].items():
         assert (targets.run(target, data) > 0) == ((target, name) not in REFUSED), name
 

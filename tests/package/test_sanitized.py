@@ -39,7 +39,9 @@ FLAGS = {"thread": "-fsanitize=thread", "address": "-fsanitize=address,undefined
         ("address", "undefined", "shift exponent 40 is too large"),
     ],
 )
-def test_a_report_of_a_process_that_nobody_waits_for_is_found(tmp_path, monkeypatch, capsys, sanitizer, mistake, said):
+def test_a_report_is_found_although_the_parent_process_ignores_it(
+    tmp_path, monkeypatch, capsys, sanitizer, mistake, said
+):
     """Fails when a sanitizer writes where only the process's own parent could see it."""
     monkeypatch.setattr(sanitized, "ROOT", tmp_path)
     reports = tmp_path / "reports"

@@ -44,7 +44,7 @@ def test_lonely(i):
 """
 
 
-def test_what_is_marked_alone_meets_nobody(tmp_path):
+def test_a_test_marked_alone_overlaps_with_no_other(tmp_path):
     place = tmp_path / "place"
     place.mkdir()
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n    alone: a\n    figures: b\n")

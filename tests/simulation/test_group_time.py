@@ -33,7 +33,7 @@ def outage(at_ns: int, down_ns: int, *, rebooted: bool) -> list[Fault]:
     [(3600 * S, 1 * S, False), (3600 * S, DAY, True)],
     ids=["idle hour, then all restart", "day without power"],
 )
-def test_s17_no_time_is_lost_that_nobody_counted(idle_ns: int, down_ns: int, rebooted: bool) -> None:
+def test_s17_idle_time_and_downtime_count_towards_the_group_time(idle_ns: int, down_ns: int, rebooted: bool) -> None:
     """Clients ask every ten minutes or so: the log alone knows only the time of the last write."""
     quiet = dataclasses.replace(
         PROFILES["calm"],

@@ -44,7 +44,7 @@ def test_h02_a_read_without_a_deadline() -> None:
     guard_is_needed("H02")
 
 
-def test_h03_a_transfer_leaves_the_lease_standing() -> None:
+def test_h03_a_transfer_leaves_the_lease_valid() -> None:
     guard_is_needed("H03")
 
 
@@ -76,7 +76,7 @@ def test_h11_one_check_serves_many_reads() -> None:
     guard_is_needed("H11")
 
 
-def test_h12_somebody_is_ahead_of_the_lease_holder() -> None:
+def test_h12_another_member_is_ahead_of_the_lease_holder() -> None:
     guard_is_needed("H12")
 
 
@@ -100,7 +100,7 @@ def test_h17_two_changes_in_a_row() -> None:
     guard_is_needed("H17")
 
 
-def test_h18_an_acknowledgement_of_a_former_life() -> None:
+def test_h18_an_acknowledgement_from_an_earlier_membership() -> None:
     guard_is_needed("H18")
 
 

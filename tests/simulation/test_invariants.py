@@ -99,7 +99,7 @@ def test_a_clock_that_jumps_beyond_the_bound_is_reported() -> None:
         assert any(report.violations for report in reports) is expected
 
 
-def test_a_disk_that_stays_stalled_costs_the_leader_its_office() -> None:
+def test_a_leader_whose_disk_stays_stalled_steps_down() -> None:
     profile = dataclasses.replace(
         PROFILES["calm"], disk_stall_every_ns=2_000_000_000, leader_bias_percent=100, fault_min_ns=4_000_000_000,
         fault_max_ns=6_000_000_000,

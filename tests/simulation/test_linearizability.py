@@ -161,7 +161,7 @@ def test_unknown_write_is_seen_before_it_was_called(script: Script, call: int, v
     assert verdict_of(script) is verdict
 
 
-def test_read_of_a_value_that_nobody_wrote(script: Script) -> None:
+def test_read_of_a_value_that_was_never_written(script: Script) -> None:
     script.set("1", (0, 10))
     script.get("7", (20, 30))
     assert verdict_of(script) is Verdict.VIOLATION

@@ -153,7 +153,7 @@ def test_the_command_takes_a_workload(tmp_path: Path, capsys) -> None:
     assert run_file(path).verdict == "PASS"
 
 
-def test_with_its_guard_a_shrunk_run_stays_innocent() -> None:
+def test_with_its_guard_a_shrunk_run_passes() -> None:
     """A smaller world may be one that no guard can save, as one whose clocks there was no time to compare."""
     small = shrink(failing("H10"), max_runs=STEPS)
     assert signature(Simulation.replay(small).run())

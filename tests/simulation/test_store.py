@@ -26,7 +26,7 @@ def test_the_leader_decides_in_every_world(name: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 25))
-def test_worlds_by_chance(seed: int) -> None:
+def test_nothing_is_found_in_random_worlds_with_a_store(seed: int) -> None:
     report = Simulation(seed, dataclasses.replace(random_profile(seed), store=True)).run(operations=1_000)
     assert report.ok, report.explain()
 
@@ -39,7 +39,7 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 
 @pytest.mark.long
-def test_a_day_of_keys_that_end() -> None:
+def test_a_day_of_expiring_keys() -> None:
     """Clients that ask seldom, keys with TTLs of up to a minute, and clocks that differ: the members always agree."""
     idle = dataclasses.replace(
         PROFILES["calm"],

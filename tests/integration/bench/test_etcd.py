@@ -28,7 +28,7 @@ def test_what_is_missing_is_named(monkeypatch, tmp_path):
     assert etcd.missing() == "etcd side by side: etcd and wrk and redis-benchmark not found"
 
 
-def test_a_port_where_nobody_is_does_not_lead(tmp_path):
+def test_a_port_without_a_server_is_not_the_leader(tmp_path):
     assert not etcd.leads(1)
 
 

@@ -43,7 +43,7 @@ def test_a_machine_that_slows_down_in_the_middle_changes_no_ratio():
     assert (finding.value, finding.reference, finding.ratio) == (8.0, 1.0, 2.0)
 
 
-def test_who_came_second_begins_the_next_turn():
+def test_the_candidate_that_ran_second_begins_the_next_turn():
     calls: list[str] = []
 
     def called(name: str) -> int:

@@ -111,7 +111,7 @@ def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
     assert not members_of(tmp_path)
 
 
-def test_ctrl_c_ends_an_endless_demo_with_its_verdict(tmp_path):
+def test_ctrl_c_ends_an_endless_demo_with_its_summary(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
         wait_for_line(demo, "leader=1", "leader=2", "leader=3", ahead=2)
         demo.send_signal(signal.SIGINT)

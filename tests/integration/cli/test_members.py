@@ -145,7 +145,7 @@ def test_a_host_joins_with_one_command_and_votes(hosts):
     assert hosts.leader() in (1, 4)
 
 
-def test_a_host_joins_a_member_that_lives_in_a_program(tmp_path):
+def test_a_host_joins_a_member_that_is_embedded_in_a_program(tmp_path):
     """By the one command, as it would join `tenure serve`."""
     peer, admin, newcomer, redis = (f"127.0.0.1:{port}" for port in free_ports(4))
     with (
@@ -177,7 +177,7 @@ def test_a_host_that_joins_late_gets_a_snapshot(hosts):
 
 
 @pytest.mark.long
-def test_a_learner_stays_one_until_somebody_promotes_it(hosts):
+def test_a_learner_stays_a_learner_until_it_is_promoted(hosts):
     hosts.join(4, "--learner")
     assert hosts.command("members", "list")["learners"] == [4]
     assert hosts.running[4].status()["state"] == "follower"
@@ -187,7 +187,7 @@ def test_a_learner_stays_one_until_somebody_promotes_it(hosts):
 
 
 @pytest.mark.long
-def test_a_member_that_joined_comes_back_without_anybodys_answer(hosts):
+def test_a_member_that_joined_restarts_without_a_new_invitation(hosts):
     hosts.join(4)
     for id in (1, 2, 3, 4):
         hosts.stop(id)
@@ -311,7 +311,7 @@ def test_a_token_guards_it_all(tmp_path):
         hosts.clean_up()
 
 
-def test_who_is_not_invited_ends_with_2(tmp_path):
+def test_a_host_without_an_invitation_exits_with_2(tmp_path):
     hosts = Hosts(tmp_path)
     done = tenure("serve", *hosts.join_flags(4))
     assert done.returncode == 2

@@ -183,7 +183,7 @@ def test_status_waits_until_the_cluster_is_whole(serve, tmp_path):
     assert "no answer" not in shown.stdout
 
 
-def test_an_admin_address_for_strangers_wants_an_explicit_word(serve, tmp_path):
+def test_a_public_admin_address_needs_the_insecure_setting(serve, tmp_path):
     flags = alone(tmp_path)
     admin = flags.index("--admin") + 1
     flags[admin] = flags[admin].replace("127.0.0.1", "0.0.0.0")
@@ -272,7 +272,7 @@ def test_a_taken_admin_address_leaves_nothing_open(serve, tmp_path):
     serve(*flags)  # the directory is free again
 
 
-def test_status_of_what_is_no_address_and_of_nobody():
+def test_status_fails_for_an_invalid_address_and_for_one_without_a_server():
     assert tenure("status", "nobody").returncode == 2
     port = free_ports(1)[0]
     done = tenure("status", f"127.0.0.1:{port}")

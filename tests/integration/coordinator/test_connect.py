@@ -221,7 +221,7 @@ def test_a_store_that_is_pickled_tells_what_to_do_instead(cluster, kv):
             pickle.dumps(store)
 
 
-def test_who_cannot_be_reached_or_wants_a_password_is_told(tmp_path):
+def test_connect_reports_unreachable_members_wrong_passwords_and_invalid_addresses(tmp_path):
     with tenure.connect("127.0.0.1:1", timeout=0.3) as kv, pytest.raises(Timeout):
         kv.get("k")
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", redis_password="right") as store:

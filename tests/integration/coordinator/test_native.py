@@ -178,7 +178,7 @@ def test_the_view_for_asyncio(cluster):
 # -------------------------------------------------------------------------------------------------------------- lives
 
 
-def test_a_key_is_given_a_life_and_loses_it(cluster):
+def test_a_ttl_can_be_set_changed_and_removed(cluster):
     kv = cluster.leader().kv
     kv.set(b"life", b"v", ex=100)
     assert 99 < kv.ttl(b"life") <= 100
@@ -219,7 +219,7 @@ def test_a_key_is_given_a_life_and_loses_it(cluster):
         {"ex": 1, "px": 1},
     ],
 )
-def test_what_is_no_life_is_refused(cluster, life):
+def test_an_invalid_ttl_is_refused(cluster, life):
     kv = cluster.leader().kv
     for call in (kv.set, kv.set_if_absent, lambda k, _, **life: kv.expire(k, **life)):
         with pytest.raises(InvalidArgument):
@@ -231,7 +231,7 @@ def test_what_is_no_life_is_refused(cluster, life):
         kv.expire(b"no life")
 
 
-def test_a_key_ends_in_time_for_everybody_and_is_removed(cluster):
+def test_a_key_expires_on_time_on_every_member_and_is_removed(cluster):
     """No Redis front end, no other writes: the host of the leader keeps the time."""
     leader, (follower, _) = cluster.leader(), cluster.followers()
     size = len(leader.kv)
@@ -253,7 +253,7 @@ def test_a_key_ends_in_time_for_everybody_and_is_removed(cluster):
         time.sleep(0.01)
 
 
-def test_nothing_is_written_for_the_sake_of_time_while_nobody_reads(cluster):
+def test_an_idle_group_writes_no_entries_to_advance_its_time(cluster):
     leader = cluster.leader()
     leader.kv.set(b"long", b"v", ex=1000)
     leader.kv.get(b"long")
@@ -264,7 +264,7 @@ def test_nothing_is_written_for_the_sake_of_time_while_nobody_reads(cluster):
     assert leader.kv.delete(b"long") == 1
 
 
-def test_a_follower_reads_lives_that_are_beyond_doubt(cluster):
+def test_a_follower_reads_a_key_and_its_ttl_long_before_it_expires(cluster):
     leader, (follower, _) = cluster.leader(), cluster.followers()
     leader.kv.set(b"lives", b"v", ex=1000)
     assert follower.kv.get(b"lives", timeout=10) == b"v"
@@ -272,7 +272,7 @@ def test_a_follower_reads_lives_that_are_beyond_doubt(cluster):
     leader.kv.delete(b"lives")
 
 
-def test_a_command_above_the_limit_of_a_unit_costs_its_neighbours_nothing(cluster):
+def test_a_command_too_large_for_an_atomic_write_does_not_fail_others_in_its_batch(cluster):
     kv = cluster.leader().kv
     large = b"x" * (33 << 20)
 
@@ -344,7 +344,7 @@ def test_without_leases_every_read_asks_a_quorum(tmp_path):
         cluster.close()
 
 
-def test_a_coordinator_that_is_closed_does_nothing_for_asyncio_either_although_its_engine_lives(cluster):
+def test_a_closed_coordinator_refuses_asyncio_calls_although_its_engine_runs(cluster):
     leader = cluster.leader()
     second = Coordinator(leader.engine, close_engine=False)
     kv = second.kv.aio

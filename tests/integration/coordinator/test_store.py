@@ -177,7 +177,7 @@ with tenure.connect(sys.argv[1]) as store, store.lock("nightly", ttl=0.6) as loc
 """
 
 
-def test_who_stood_still_learns_at_his_first_look_that_he_may_have_lost_a_lock():
+def test_a_paused_holder_learns_at_its_first_check_that_it_may_have_lost_the_lock():
     with Cluster(1, redis=True) as cluster:
         address = cluster.engines[cluster.wait_for_leader()].redis_address
         with subprocess.Popen([sys.executable, "-c", HOLDER, address], stdout=subprocess.PIPE, text=True) as holder:
@@ -206,7 +206,7 @@ tenure.open(sys.argv[1])
 """
 
 
-def test_a_directory_of_somebody_else_is_told_as_what_it_is(tmp_path):
+def test_a_directory_of_another_user_is_reported_as_a_permission_error(tmp_path):
     """As a container's volume with the wrong owner; it used to be said that another process had it."""
     mine = tmp_path / "volume"
     mine.mkdir(mode=0o555)
@@ -221,7 +221,7 @@ def test_a_directory_of_somebody_else_is_told_as_what_it_is(tmp_path):
     assert f"belongs to user {mine.stat().st_uid}, and this process runs as {os.geteuid()}" in said
 
 
-def test_who_finds_no_leader_is_told_who_is_missing(tmp_path, caplog):
+def test_a_call_that_finds_no_leader_names_the_missing_member(tmp_path, caplog):
     addresses = free_addresses((1, 2))
     with tenure.open(tmp_path / "1", cluster="shop", members=addresses) as alone:
         for call in (lambda: alone.set("k", b"", timeout=3), lambda: alone.engine.linearizable_read(timeout=1)):

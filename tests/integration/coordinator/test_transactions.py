@@ -62,7 +62,7 @@ def test_a_listing_and_a_snapshot_stay_what_they_were(store):
     assert store.get(b"0001") is None
 
 
-def test_what_has_ended_is_listed_no_more(store):
+def test_expired_keys_are_not_listed(store):
     store.set("lasts", b"")
     began = time.monotonic()
     store.set("short", b"", px=100)
@@ -145,7 +145,7 @@ def test_only_what_was_handed_out_of_a_listing_counts_as_read(store):
         transact(store, lambda transaction: look(transaction, start=b"5"))
 
 
-def test_a_transaction_that_only_reads_asks_nobody(cluster):
+def test_a_transaction_that_only_reads_writes_no_log_entry(cluster):
     leader = cluster.leader
     before = leader.engine.status().last_index
     for _ in range(10):
@@ -153,13 +153,13 @@ def test_a_transaction_that_only_reads_asks_nobody(cluster):
     assert leader.engine.status().last_index == before
 
 
-def test_a_value_may_have_a_life(store):
+def test_a_transaction_can_set_a_ttl(store):
     with store.transaction() as transaction:
         transaction.set("short", b"", ex=50)
     assert 49 < store.ttl("short") <= 50
 
 
-def test_callers_who_lose_over_a_hot_key_take_turns(cluster):
+def test_callers_that_conflict_over_a_hot_key_take_turns(cluster):
     stores = [cluster.leader, *cluster.followers]
     stores[0].set("hot", b"0")
 
@@ -244,7 +244,7 @@ def test_transactions_for_asyncio(store):
     asyncio.run(use())
 
 
-def test_who_waits_for_his_turn_has_a_limit(cluster):
+def test_a_transaction_that_keeps_conflicting_gives_up_at_its_timeout(cluster):
     leader = cluster.leader
     leader["contended"] = b"0"
 
@@ -258,7 +258,7 @@ def test_who_waits_for_his_turn_has_a_limit(cluster):
     assert leader.get("never") is None
 
 
-def test_a_life_that_is_none_is_refused(cluster):
+def test_a_transaction_refuses_a_negative_ttl(cluster):
     with cluster.leader.transaction() as transaction, pytest.raises(InvalidArgument):
         transaction.set("a", b"", ex=-1)
 

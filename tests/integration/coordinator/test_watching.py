@@ -85,7 +85,7 @@ def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart
     assert [change.key for change in watched] == [b"n/%d" % number for number in range(count)]
 
 
-def test_who_comes_too_late_is_told_to_read_anew(cluster):
+def test_a_watch_from_a_compacted_version_must_start_from_a_new_snapshot(cluster):
     leader = cluster.leader
     leader["k"] = b""
     version = leader.snapshot().version
@@ -134,7 +134,7 @@ def test_watching_for_asyncio(cluster):
 # -------------------------------------------------------------------------------------------------------------- locks
 
 
-def test_a_lock_has_one_holder_and_who_waits_is_served_in_order(cluster):
+def test_a_lock_has_one_holder_at_a_time_and_its_tokens_rise(cluster):
     stores = [cluster.leader, *cluster.followers]
     held, tokens = [], []
 
@@ -176,7 +176,7 @@ def test_a_lock_outlives_the_leader_and_its_own_time(cluster):
             pass
 
 
-def test_who_is_cut_off_learns_that_the_lock_may_be_lost_and_the_next_one_gets_it(cluster):
+def test_a_holder_whose_member_stops_learns_of_the_loss_and_the_next_caller_gets_the_lock(cluster):
     follower = cluster.followers[0]
     with follower.lock("nightly", ttl=0.6) as lock:
         follower.close(graceful=False)

@@ -212,7 +212,7 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
 
 
 @unshared
-def test_gunicorn_workers_share_the_store_of_who_forked_them(recipe):
+def test_gunicorn_workers_share_the_store_of_their_master(recipe):
     pytest.importorskip("gunicorn", reason="no build for this interpreter")
     cooked = recipe("gunicorn")
     cooked.write_files()

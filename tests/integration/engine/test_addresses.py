@@ -107,6 +107,6 @@ def test_an_address_that_cannot_be_used_says_so(tmp_path, address, listen, what)
     assert not (tmp_path / "one").exists()
 
 
-def test_an_address_of_another_machine_is_no_place_to_listen(tmp_path):
+def test_listening_on_an_address_of_another_machine_is_refused(tmp_path):
     with pytest.raises(AddressUnavailable, match="no address of this machine: say where it listens"):
         opened(tmp_path, "192.0.2.1:7101", config=Config(insecure=True))

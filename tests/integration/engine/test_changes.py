@@ -183,7 +183,7 @@ def test_a_restart_remembers_the_group(grow):
     assert all(engine.configuration().voters == (1, 2) for engine in cluster.engines.values())
 
 
-def test_a_learner_that_jumped_over_the_changes_finds_everybody(grow):
+def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(grow):
     """It gets a snapshot, not the entries that brought the others' addresses; its peers tell it where they are."""
     cluster = grow(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
     for id in (2, 3):
@@ -203,7 +203,7 @@ def test_a_learner_that_jumped_over_the_changes_finds_everybody(grow):
     same_everywhere(cluster)
 
 
-def test_a_member_whose_every_acquaintance_was_replaced_finds_the_group_again(grow):
+def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(grow):
     """While it was away, the two that it knew made room for two that it has never heard of; they dial it."""
     cluster = grow(3, machine=KeyValueMachine)
     write(cluster, 10)
@@ -277,7 +277,7 @@ def test_a_snapshot_on_demand(grow):
         grow(1).engines[1].take_snapshot()
 
 
-def test_two_operators_who_add_one_id_at_once(grow):
+def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(grow):
     """The second one reads the group before the first one's change is made, and proposes after it."""
     cluster = grow(1)
     engine = cluster.engines[1]
@@ -319,7 +319,7 @@ def test_a_removal_in_between_does_not_let_an_id_come_back(grow):
         engine.add_learner(4, address)
 
 
-def test_a_full_book_of_addresses_takes_nobody_more(tmp_path):
+def test_a_full_roster_refuses_another_member(tmp_path):
     """No peer could be told the member's address: it would count towards the quorum and never be reached."""
     nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), "127.0.0.1:1")
     with NativeEngine(

@@ -57,7 +57,7 @@ def test_a_with_block_closes(one):
 
 
 @pytest.mark.parametrize("graceful", [True, False])
-def test_closing_under_load_answers_everybody(three, graceful):
+def test_closing_under_load_answers_every_caller(three, graceful):
     leader = three.leader()
     written = [0] * 8
     ends = []
@@ -368,7 +368,7 @@ def test_a_forked_child_gets_an_error_and_harms_nothing(tmp_path, way):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_an_end_is_the_end_though_a_forked_child_lives_on(three):
+def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(three):
     """The child has copies of the lock and of every socket; the directory, the port and the peers are free of them."""
     engine = three.leader()
     pid = os.fork()
@@ -388,7 +388,7 @@ def test_an_end_is_the_end_though_a_forked_child_lives_on(three):
         os.waitpid(pid, 0)
 
 
-def test_a_killed_process_locks_nobody_out_though_a_forked_child_lives_on(tmp_path):
+def test_a_killed_process_frees_its_directory_although_a_forked_child_still_runs(tmp_path):
     process = start_process(
         tmp_path,
         """

@@ -57,7 +57,7 @@ def test_many_requests_are_few_entries(cut_off):
     assert entries(cut_off) - before < 0.4 * passes + 10
 
 
-def test_a_request_that_nobody_joins_enters_the_log_all_the_same(cut_off):
+def test_a_request_with_no_others_to_batch_with_still_enters_the_log(cut_off):
     inbox = CompletionInbox()
     for tag in range(6):  # each but the first two is alone against those under way
         before = entries(cut_off)

@@ -93,7 +93,7 @@ def test_a_killed_leader_is_replaced_in_every_group() -> None:
         ShardedCoordinator.over(others[0]).kv["after"] = b"1"
 
 
-def test_who_belongs_to_the_first_group_belongs_to_all(tmp_path: Path) -> None:
+def test_a_member_of_the_first_group_belongs_to_all_groups(tmp_path: Path) -> None:
     with Cluster(3, groups=GROUPS, directory=tmp_path) as cluster:
         ShardedCoordinator.over(cluster.engines[1]).kv["before"] = b"1"
         address = free_addresses([4])[4]

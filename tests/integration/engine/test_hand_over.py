@@ -52,7 +52,7 @@ def test_a_target_that_is_gone_is_given_up_after_an_election_timeout(cluster, tr
     assert cluster.leader() is leader
 
 
-def test_whom_leadership_cannot_go_to(cluster):
+def test_a_transfer_to_an_invalid_target_or_from_a_follower_is_refused(cluster):
     leader = cluster.leader()
     for target in (leader.member_id, 99):
         with pytest.raises(InvalidArgument):

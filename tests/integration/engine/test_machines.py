@@ -70,7 +70,7 @@ def restart(cluster):
 # ------------------------------------------------------------------------------------------------------------- refusals
 
 
-def test_a_refusal_reaches_its_caller_and_nobody_else(clusters):
+def test_a_refusal_reaches_its_caller_and_affects_nothing_else(clusters):
     cluster = clusters(3, machine=Ledger)
     leader = cluster.leader()
     leader.propose(b"add ada 5")
@@ -134,7 +134,7 @@ def test_many_that_raise_among_many_that_do_not(clusters):
     assert same_everywhere(cluster) == {"ada": 990}
 
 
-def test_nobody_reads_a_machine_that_goes_back(clusters):
+def test_no_read_is_served_while_a_machine_rolls_back(clusters):
     cluster = clusters(1, machine=GatedLedger)
     leader, machine = cluster.leader(), cluster.machines[1]
     leader.propose(b"add ada 5")

@@ -145,7 +145,7 @@ def test_a_lease_holds_within_a_second_of_the_first_election(clusters):
     assert time.monotonic() - led < 1.0, f"the election took {led - began}"
 
 
-def test_lease_reads_hit_and_ask_nobody(three):
+def test_lease_reads_hit_and_are_answered_locally(three):
     leader = three.leader()
     index = leader.propose(b"a=1").index
     before = leader.status().counters["reads"]
@@ -229,13 +229,13 @@ def test_leadership_goes_where_it_is_sent(three):
         leader.transfer_leadership()
 
 
-def test_leadership_goes_to_somebody(three):
+def test_a_transfer_without_a_target_chooses_another_member(three):
     leader = three.leader()
     assert leader.transfer_leadership() != leader.member_id
 
 
 @pytest.mark.parametrize("target", [7, "self"])
-def test_leadership_cannot_be_sent_to_nobody(three, target):
+def test_leadership_cannot_be_sent_to_the_leader_itself_or_an_unknown_member(three, target):
     leader = three.leader()
     with pytest.raises(errors.InvalidArgument):
         leader.transfer_leadership(leader.member_id if target == "self" else target)
@@ -268,7 +268,7 @@ def standing_lease(engine):
     return lease, take_back
 
 
-def test_a_registered_lease_ends_before_anybody_is_called(three):
+def test_a_registered_lease_ends_before_any_callback_runs(three):
     leader = three.leader()
     seen, told = [], threading.Event()
     leader.register_leader_loss_callback(lambda: (seen.append(lease.valid()), told.set()))
@@ -284,7 +284,7 @@ def test_a_registered_lease_ends_before_anybody_is_called(three):
     assert other.valid()
 
 
-def test_a_lease_registered_where_nobody_leads_does_not_stand(three):
+def test_a_lease_registered_on_a_follower_is_withdrawn_at_once(three):
     follower = three.follower()
     lease = Lease()
     lease.extend(now_ns() + FAR_NS, lease.generation)

@@ -68,7 +68,7 @@ def test_a_host_with_a_group_of_its_own_is_refused_and_both_groups_go_on(
     assert ours.propose(b"a=1").index > 0
 
 
-def test_it_is_looked_for_where_it_is_said_to_be_not_where_the_settings_had_it(
+def test_a_newcomer_is_checked_at_the_given_address_and_not_the_one_in_the_settings(
     host: Callable[..., NativeEngine],
 ) -> None:
     ours, other = host(1, members=free_addresses([1, HOST]), bootstrap=(1,)), host()
@@ -86,7 +86,7 @@ def test_a_host_of_another_cluster_is_refused(
         ours.add_learner(HOST, address_of(other), timeout=10)
 
 
-def test_an_address_at_which_somebody_else_answers_is_refused(
+def test_an_address_at_which_another_member_answers_is_refused(
     clusters: Callable[..., Cluster], host: Callable[..., NativeEngine]
 ) -> None:
     ours, other = clusters(1).leader(), host(3, members=free_addresses([3, 4]))  # it waits for member 4

@@ -75,7 +75,7 @@ def test_a_new_cluster_of_one_survivor(clusters, config):
         assert engine.wait_for_leader(timeout=15) == survivor
 
 
-def test_a_survivor_that_was_given_by_name_is_found_by_those_who_join_and_start_anew(clusters):
+def test_a_survivor_with_a_host_name_is_found_by_members_that_join_and_restart(clusters):
     """The name stays: it is looked up at each dial, and may stand for another address by then."""
     cluster = clusters(1, machine=KeyValueMachine)
     write(cluster.leader(), 100)

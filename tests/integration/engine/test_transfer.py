@@ -312,7 +312,7 @@ def test_another_leader_s_file_is_not_mixed_with_the_first_one_s(linked):
     assert counters(cluster.behind)["snapshots_installed"] == 1
 
 
-def test_the_beginning_of_a_file_that_nobody_needs_goes(linked):
+def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
     cluster = linked()
     cluster.leader()
     last = write(cluster.leader(), 2500, keys=KEYS, size=100)

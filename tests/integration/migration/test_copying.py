@@ -292,7 +292,7 @@ def test_what_only_newer_servers_have_is_refused_by_name(start, member, program,
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
-def test_restore_takes_the_payloads_of_newer_servers(start, member, program):
+def test_restore_accepts_the_rdb_values_of_newer_servers(start, member, program):
     source = start(program)
     if not source.knows("FCALL"):
         pytest.skip("this server is older")

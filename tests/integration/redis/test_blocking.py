@@ -52,7 +52,7 @@ def is_waiting(cluster: Cluster, count: int = 1) -> None:
 @pytest.mark.parametrize(
     ("command", "event", "reply"), WAITING, ids=lambda one: one[0] if isinstance(one, tuple) else ""
 )
-def test_who_waits_is_served(
+def test_a_blocked_client_is_served(
     shared: Cluster, command: tuple[object, ...], event: tuple[object, ...], reply: object
 ) -> None:
     for waits, acts in ((shared.leader(), shared.follower()), (shared.follower(), shared.leader())):
@@ -181,7 +181,7 @@ def test_every_element_is_delivered_once_while_leaders_move(trio: Cluster) -> No
     assert sorted(map(int, taken)) == list(range(jobs))
 
 
-def test_nothing_is_kept_for_the_sake_of_one_who_waits(shared: Cluster) -> None:
+def test_a_blocked_client_does_not_keep_the_answers_of_others_in_memory(shared: Cluster) -> None:
     """Answers are kept until no client can ask for them again. A client that blocks for hours holds only its own."""
     port = shared.follower().port
     with Wire(port) as idle, Wire(port) as worker, redis.Redis(port=shared.leader().port) as leader:

@@ -52,7 +52,7 @@ def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(o
 
 
 @pytest.mark.long(keep=1)
-def test_who_sends_too_much_and_takes_nothing_is_closed(tmp_path: Path, io_threads: int) -> None:
+def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_backlog_bytes=1_000_000, redis_io_threads=io_threads) as made:
         member = made.leader()
         with Wire(member.port) as other, Wire(member.port, 30) as stuck, Wire(member.port, 30) as slow:

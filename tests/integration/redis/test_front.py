@@ -405,7 +405,7 @@ def test_a_password(tmp_path: Path, io_threads: int) -> None:
 
 
 @pytest.mark.parametrize("where", ["leader", "follower"])
-def test_keys_end_in_time_and_stay_ended_everywhere(trio: Cluster, where: str) -> None:
+def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Cluster, where: str) -> None:
     leader, follower = trio.leader(), trio.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         writer = first if where == "leader" else second
@@ -427,7 +427,7 @@ def test_keys_end_in_time_and_stay_ended_everywhere(trio: Cluster, where: str) -
         wait_until(lambda: first.call("DBSIZE") == 0)
 
 
-def test_what_nobody_asks_for_any_more_is_removed_as_fast_as_it_comes(one: Member) -> None:
+def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> None:
     count = 20_000
     with Wire(one.port) as wire:
         for begin in range(0, count, 500):
@@ -452,7 +452,7 @@ def test_commands_that_take_long_do_not_take_the_loop_for_long(tmp_path: Path, i
         assert one.core.gauges()["passes"] - before > 32
 
 
-def test_ended_keys_with_long_names_cost_nobody_else_a_command(one: Member) -> None:
+def test_removing_expired_keys_with_long_names_fails_no_other_command(one: Member) -> None:
     """Together they fit no entry of the log."""
     with Wire(one.port) as wire:
         end_ms = time.time_ns() // 1_000_000 + 2000
@@ -467,7 +467,7 @@ def test_ended_keys_with_long_names_cost_nobody_else_a_command(one: Member) -> N
         wait_until(all_but_one_are_gone)
 
 
-def test_keys_that_will_end_are_told(one: Member) -> None:
+def test_info_counts_the_keys_with_a_ttl(one: Member) -> None:
     with Wire(one.port) as wire:
         wire.call("MSET", "a", 1, "b", 2, "c", 3)
         wire.call("EXPIRE", "a", 1000)
@@ -574,7 +574,7 @@ def test_an_empty_password_is_no_password_by_mistake(tmp_path: Path) -> None:
         )  # fmt: skip
 
 
-def test_only_loopback_is_listened_on_unless_somebody_says_so(tmp_path: Path) -> None:
+def test_listening_beyond_loopback_needs_the_insecure_setting(tmp_path: Path) -> None:
     def open_on(address: str, *, insecure: bool = False) -> NativeEngine:
         return NativeEngine(
             KeyValueMachine(), directory=str(tmp_path / "member"), cluster_id=CLUSTER_ID, member_id=1,

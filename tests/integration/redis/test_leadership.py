@@ -114,7 +114,7 @@ def hand_over(others: tuple[Member, ...], to: Member) -> bool:
     return to.leads()
 
 
-def test_a_life_that_is_given_after_leadership_moved_does_not_end_at_once(trio: Cluster) -> None:
+def test_a_key_given_a_ttl_after_leadership_moved_does_not_expire_at_once(trio: Cluster) -> None:
     """A new leader's time does not lie behind what its predecessor has shown, nor ahead of the clocks."""
     for _ in range(3):
         old = trio.leader()
@@ -129,7 +129,7 @@ def test_a_life_that_is_given_after_leadership_moved_does_not_end_at_once(trio: 
                 assert there.call("GET", name) == b"v"
 
 
-def test_a_read_says_that_a_key_has_ended_only_if_no_command_under_way_can_find_it(held_apart: Cluster) -> None:
+def test_a_read_reports_a_key_as_expired_only_if_no_pending_command_can_find_it(held_apart: Cluster) -> None:
     network = held_apart.network
     assert network is not None
     leader = held_apart.leader()

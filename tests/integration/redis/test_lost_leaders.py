@@ -94,7 +94,7 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apa
         assert wire.call("GET", "n") == b"1"
 
 
-def test_who_waits_at_the_next_leader_may_give_up_and_has_taken_nothing(held_apart: Cluster) -> None:
+def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_nothing(held_apart: Cluster) -> None:
     """It has found nothing done by the last one, from which no answer came: so the end is certain again."""
     network = held_apart.network
     assert network is not None

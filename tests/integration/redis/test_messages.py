@@ -54,7 +54,7 @@ def test_every_member_tells_its_clients_in_one_order(shared: Cluster) -> None:
         wait_until(lambda: client.publish("news", "nobody") == 0)
 
 
-def test_who_hears_of_a_change_finds_it_made(shared: Cluster) -> None:
+def test_a_subscriber_reads_the_write_that_preceded_a_message(shared: Cluster) -> None:
     ports = shared.leader().port, shared.follower().port
     with redis.Redis(port=ports[0]) as writer, redis.Redis(port=ports[1]) as reader, reader.pubsub() as subscriber:
         subscriber.subscribe("changed")
@@ -88,7 +88,7 @@ def telling(shared: Cluster) -> Iterator[Cluster]:
         client.config_set("notify-keyspace-events", "")
 
 
-def test_changes_of_keys_are_told_by_every_member(telling: Cluster, redis_server: int) -> None:
+def test_every_member_publishes_keyspace_events(telling: Cluster, redis_server: int) -> None:
     """As Redis tells them."""
     told = []
     with redis.Redis(port=redis_server) as there:
@@ -117,7 +117,7 @@ def test_changes_of_keys_are_told_by_every_member(telling: Cluster, redis_server
     assert client.config_get("notify-keyspace-events")
 
 
-def test_nothing_is_told_where_nobody_asked(shared: Cluster) -> None:
+def test_keyspace_events_are_off_by_default(shared: Cluster) -> None:
     with redis.Redis(port=shared.leader().port) as client, client.pubsub() as subscriber:
         assert client.config_get("notify-keyspace-events") == {"notify-keyspace-events": ""}
         subscriber.psubscribe("__key*__:*")

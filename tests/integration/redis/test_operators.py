@@ -41,7 +41,7 @@ def watched(port: int) -> list[tuple[bytes, bytes]]:
         return found
 
 
-def test_who_monitors_sees_what_others_ask_for(tmp_path: Path, redis_server: int, io_threads: int) -> None:
+def test_a_monitor_sees_the_commands_of_other_clients(tmp_path: Path, redis_server: int, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         port = made.leader().port
         assert watched(port) == watched(redis_server)
@@ -58,7 +58,7 @@ def test_passwords_are_not_shown(one: Member) -> None:
         assert b"secret" not in bytes(watcher.reply())
 
 
-def test_who_monitors_and_takes_nothing_is_closed(one: Member) -> None:
+def test_a_monitor_that_reads_nothing_is_closed(one: Member) -> None:
     with Wire(one.port) as watcher, Wire(one.port, 60) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         for _ in range(30):

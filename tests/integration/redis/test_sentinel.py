@@ -42,7 +42,7 @@ def everybody_knows(made: Cluster, leader: Member) -> None:
     wait_until(lambda: all(by_name(m.port) == place(leader) for m in alive))
 
 
-def test_every_member_says_who_leads_and_who_follows(shared: Cluster) -> None:
+def test_every_member_names_the_leader_and_the_followers(shared: Cluster) -> None:
     leader = shared.leader()
     everybody_knows(shared, leader)
     others = {m.port for m in shared.members.values() if m is not leader}
@@ -128,7 +128,7 @@ def test_the_wait_for_an_election_has_the_time_limit_of_a_command(tmp_path: Path
         assert by_name(made.members[1].port) is None
 
 
-def test_without_a_majority_nobody_is_named(trio: Cluster) -> None:
+def test_without_a_majority_no_leader_is_named(trio: Cluster) -> None:
     last, *others = trio.members.values()
     everybody_knows(trio, trio.leader())
     for member in others:
@@ -168,7 +168,7 @@ def test_what_others_dial_is_told_and_the_name_of_the_cluster(tmp_path: Path, io
             assert set(client.sentinel_masters()) == {"mymaster", "shop"}
 
 
-def test_who_waits_for_another_leader_is_told(trio: Cluster) -> None:
+def test_subscribers_are_told_of_a_new_leader(trio: Cluster) -> None:
     old = trio.leader()
     everybody_knows(trio, old)
     new = next(m for m in trio.members.values() if m is not old)

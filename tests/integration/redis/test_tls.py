@@ -120,7 +120,7 @@ def test_redis_cli_with_tls(secure: SecureCluster) -> None:
     assert done.stdout == "hello\n", done.stderr
 
 
-def test_who_speaks_in_the_clear_is_told_what_to_do(secure: SecureCluster) -> None:
+def test_a_client_without_tls_is_told_to_use_it(secure: SecureCluster) -> None:
     host, port = secure.address()
     with redis.Redis(host, port) as client, pytest.raises(redis.RedisError, match="rediss://"):
         client.ping()
@@ -145,7 +145,7 @@ def test_no_password_no_service(secure: SecureCluster) -> None:
         client.get("k")
 
 
-def test_rubbish_and_half_handshakes_disturb_nobody(secure: SecureCluster) -> None:
+def test_garbage_and_partial_handshakes_disturb_no_other_client(secure: SecureCluster) -> None:
     address = secure.address()
     with contextlib.ExitStack() as stack:
         for data in (b"", b"\x16", b"\x16\x03\x01\x02\x00" + b"\x01" * 100, b"\x16\x03\x01\x00\x20" + os.urandom(32)):

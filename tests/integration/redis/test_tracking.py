@@ -45,7 +45,7 @@ def told(wire: Wire) -> set[bytes] | None:
     return None if keys is None else set(keys)
 
 
-def test_who_has_read_a_key_hears_once_that_it_changes(tracked: Wire, shared: Cluster) -> None:
+def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, shared: Cluster) -> None:
     with redis.Redis(port=shared.leader().port) as other:
         assert tracked.call("GET", "a") is None
         other.mset({"a": 1, "b": 1})

@@ -130,7 +130,7 @@ def test_every_category_has_the_commands_that_a_real_server_counts_there(shared:
             assert ours == theirs, category
 
 
-def test_rules_are_told_as_they_stand(users: Cluster) -> None:
+def test_acl_commands_report_the_current_rules(users: Cluster) -> None:
     with redis.Redis(port=users.leader().port) as client:
         digest = hashlib.sha256(b"secret").hexdigest()
         found = client.acl_getuser("alice")
@@ -164,7 +164,7 @@ def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Cluster, redis_
         assert ours.call("ACL", "GETUSER", "carol") is None
 
 
-def test_what_is_taken_away_is_gone_for_those_who_are_connected(users: Cluster) -> None:
+def test_revoked_rights_apply_to_connected_clients(users: Cluster) -> None:
     with redis.Redis(port=users.leader().port) as admin, Wire(users.follower().port) as wire:
         wire.call("AUTH", "alice", "secret")
         assert wire.call("SET", "app:1", "x") == Status(b"OK")
@@ -237,9 +237,7 @@ def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: 
     ],
     ids=lambda request_: request_[0],
 )
-def test_where_keys_stand_is_told_as_a_real_server_does(
-    shared: Cluster, redis_server: int, request_: tuple[str, ...]
-) -> None:
+def test_getkeys_answers_as_a_real_server_does(shared: Cluster, redis_server: int, request_: tuple[str, ...]) -> None:
     with Wire(redis_server) as theirs, Wire(shared.leader().port) as ours:
         assert ours.call("COMMAND", "GETKEYS", *request_) == theirs.call("COMMAND", "GETKEYS", *request_)
 
@@ -255,7 +253,7 @@ def entered(port: int, name: str = "alice", password: str = "secret") -> Wire:
     return wire
 
 
-def test_nobody_enters_as_default_when_its_last_password_is_taken_away(one: Member) -> None:
+def test_no_client_gets_in_as_default_after_its_last_password_is_removed(one: Member) -> None:
     with Wire(one.port) as admin:
         for rules in ((">first",), ("<first",), ("nopass",), ("resetpass",)):
             assert admin.call("ACL", "SETUSER", "default", *rules) == Status(b"OK")
@@ -266,7 +264,7 @@ def test_nobody_enters_as_default_when_its_last_password_is_taken_away(one: Memb
             assert stranger.call("GET", "a") is None
 
 
-def test_who_waits_or_listens_is_sent_away_with_its_rights(users: Cluster) -> None:
+def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users: Cluster) -> None:
     admin = users.leader().port
     change(admin, "alice", "+blpop", "+subscribe")
     with entered(users.follower().port) as waiting, entered(users.follower().port) as hearing:
@@ -319,7 +317,7 @@ def test_clients_are_closed_by_the_name_of_their_user(users: Cluster) -> None:
         assert admin.call("PING") == Status(b"PONG")
 
 
-def test_somebody_who_may_not_do_everything_can_end_a_script(users: Cluster) -> None:
+def test_a_user_with_limited_rights_can_kill_a_script(users: Cluster) -> None:
     change(users.leader().port, "alice", "+@all", "-flushall", "~*")
     with entered(users.leader().port) as busy, entered(users.follower().port) as other:
         busy.send(encode("EVAL", "redis.call('set', 'app:1', 1) while true do end", "0"))
@@ -328,7 +326,7 @@ def test_somebody_who_may_not_do_everything_can_end_a_script(users: Cluster) -> 
         assert isinstance(busy.reply(), Error)
 
 
-def test_nobody_speaks_for_others(users: Cluster) -> None:
+def test_a_client_cannot_act_as_another_user(users: Cluster) -> None:
     with Wire(users.follower().port) as wire:
         assert isinstance(wire.call("TENURE.AS", "alice", "GET", "app:1"), Error)
         assert isinstance(wire.call(*["TENURE.AS", "u"] * 1000, "EVAL", "return 1", "0"), Error)

@@ -83,7 +83,7 @@ def test_a_missing_password_and_a_stopped_member_are_explained(tmp_path, run):
         ('peer = "127.0.0.1:7102"\n[config]\nsecret_file = "none"', "secret_file: cannot read"),
     ],
 )
-def test_serve_check_looks_at_every_member_and_opens_nothing(tmp_path, second, complaint):
+def test_serve_check_validates_every_member_and_opens_nothing(tmp_path, second, complaint):
     file = tmp_path / "cluster.toml"
     file.write_text(f'cluster = "shop"\ndirectory = "d"\n[members.1]\npeer = "127.0.0.1:7101"\n[members.2]\n{second}')
     done = processes.tenure("serve", "--check", str(file))

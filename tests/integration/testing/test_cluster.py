@@ -67,7 +67,7 @@ def test_nothing_is_left_of_a_cluster():
     assert not folder.exists()
 
 
-def test_the_fixtures_cost_nothing_to_those_who_do_not_use_them(tmp_path):
+def test_the_fixtures_load_no_engine_in_tests_that_do_not_use_them(tmp_path):
     (tmp_path / "test_it.py").write_text(
         "import sys\n"
         "def test_it(request):\n"

@@ -103,14 +103,14 @@ def test_health_follows_the_member():
             assert (code, told["healthy"], told["notices"][0]["members"]) == (expected, healthy, [2])
 
 
-def test_health_names_who_cannot_be_reached():
+def test_health_names_unreachable_members():
     report = FixedReport()
     report.unreachable = lambda: {"3": "three.example:7101: name_unknown"}
     with AdminServer(report, "127.0.0.1", 0) as running:
         assert json.loads(fetch(running, "/health")[1])["unreachable"] == {"3": "three.example:7101: name_unknown"}
 
 
-def test_status_lines_name_who_cannot_be_reached():
+def test_status_lines_name_unreachable_members():
     problem = "member 2 cannot reach member 3 at three.example:7101 (for 4 s): the host name is unknown"
     assert unreachable_lines([REPORT, {"error": "no answer"}]) == [f"{problem}; check the name in the settings"]
 
@@ -152,7 +152,7 @@ def test_metrics_of_a_closed_member():
     assert "tenure_up 0" in metrics_text({"member_id": 1, "state": "closed"})
 
 
-def test_a_client_that_says_nothing_keeps_nobody_out_for_long(monkeypatch):
+def test_silent_clients_do_not_keep_others_out_for_long(monkeypatch):
     monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 0.3)
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
@@ -194,7 +194,7 @@ def test_silent_clients_do_not_hold_up_the_end():
         assert time.monotonic() - begin < server_module.REQUEST_S / 2
 
 
-def test_a_request_that_no_thread_can_watch_gives_its_place_back(monkeypatch):
+def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
     class NoThread(threading.Timer):
         def start(self):
             raise RuntimeError("can't start new thread")
@@ -219,7 +219,7 @@ def test_ask_status(server):
     assert ask_status(f"127.0.0.1:{server.port}") == REPORT
 
 
-def test_ask_status_of_nobody_and_of_strangers():
+def test_ask_status_of_a_silent_server_and_of_a_closed_port():
     with socket.create_server(("127.0.0.1", 0)) as stranger:
         address = f"127.0.0.1:{stranger.getsockname()[1]}"
         with pytest.raises(Timeout):
@@ -287,7 +287,7 @@ def test_a_member_that_is_closed_while_it_reports_says_what_can_still_be_said(tm
     assert (code, json.loads(body)["state"]) == (200, "closed")
 
 
-def test_idle_connections_delay_nobody(server):
+def test_idle_connections_delay_no_request(server):
     idle = [socket.create_connection((server.host, server.port)) for _ in range(2 * server_module.AT_A_TIME)]
     try:
         time.sleep(0.1)

@@ -116,7 +116,7 @@ def test_what_a_host_that_joins_must_know_is_told(leader):
     assert answer["membership"]["voters"] == [1, 2, 3]
 
 
-def test_the_life_of_a_member(leader):
+def test_a_member_is_added_promoted_demoted_and_removed(leader):
     _, answer, _ = leader.post(
         "/v1/members", {"change": "add-learner", "id": 4, "address": "10.0.0.4:7101", "admin": "10.0.0.4:7201"}
     )
@@ -145,7 +145,7 @@ def test_leadership_and_snapshots(leader):
     assert leader.engine.asked[-1] == ("transfer", 3, 10.0)
 
 
-def test_who_leads_already_need_not_take_over(leader):
+def test_a_transfer_to_the_current_leader_does_nothing(leader):
     assert leader.post("/v1/transfer-leader", {"target": 1})[1] == {"leader": 1}
     assert leader.engine.asked == []
 
@@ -236,7 +236,7 @@ def test_all_errors_of_the_tree_can_travel():
         assert str(arrived) == "m"
 
 
-def test_a_code_that_nobody_knows_is_still_an_error():
+def test_an_unknown_code_is_still_an_error():
     arrived = wire.error_from_json({"error": {"code": "purple", "message": "m"}})
     assert isinstance(arrived, errors.Refused)
     assert wire.error_json(arrived)["error"]["code"] == "purple"
@@ -384,7 +384,7 @@ def test_a_token_that_guards_nothing_is_refused(token):
     assert caught.value.details["field"] == "admin_token"
 
 
-def test_strangers_are_let_in_only_by_an_explicit_word():
+def test_listening_beyond_loopback_needs_the_insecure_argument():
     with pytest.raises(InvalidArgument) as caught:
         AdminServer(NoReport(), "0.0.0.0", 0)
     assert caught.value.details["field"] == "insecure"
@@ -430,7 +430,7 @@ def test_a_snapshot_is_taken_where_it_was_asked_for(endpoints):
     assert AdminClient([follower.address]).post("/v1/snapshot") == {"member": 2, "index": 4711}
 
 
-def test_a_client_asks_the_next_where_nobody_listens(endpoints):
+def test_a_client_tries_the_next_address_when_a_connection_is_refused(endpoints):
     with socket.create_server(("127.0.0.1", 0)) as gone:
         nobody = f"127.0.0.1:{gone.getsockname()[1]}"
     leader = endpoints()

@@ -32,26 +32,26 @@ def address(own):
         yield f"127.0.0.1:{server.port}"
 
 
-def test_who_trusts_the_authority_is_served(authority, address):
+def test_a_client_that_trusts_the_authority_is_served(authority, address):
     tls = client_tls(authority.certificate)
     assert ask_status(address, tls=tls) == REPORT
     assert AdminClient([address], tls=tls).get("/status") == REPORT
 
 
-def test_who_trusts_another_is_told_so(tmp_path, address):
+def test_a_client_that_trusts_another_authority_fails_verification(tmp_path, address):
     tls = client_tls(Authority(tmp_path / "theirs").certificate)
     with pytest.raises(OSError, match="certificate verify failed"):
         ask_status(address, tls=tls)
 
 
-def test_who_speaks_plain_http_is_told_what_to_say(address):
+def test_a_plain_http_client_is_told_to_use_https(address):
     with pytest.raises(Refused, match="https"):
         ask_status(address)
     with pytest.raises(Refused, match="https"):
         AdminClient([address]).post("/v1/snapshot", timeout=0.5)
 
 
-def test_silent_and_talkative_strangers_keep_nobody_waiting(authority, address):
+def test_silent_and_garbled_connections_delay_no_other_client(authority, address):
     host, port = address.split(":")
     with socket.create_connection((host, int(port))), socket.create_connection((host, int(port))) as noisy:
         noisy.sendall(b"\x16\x03\x01\x00\x05" + os.urandom(5))

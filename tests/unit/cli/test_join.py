@@ -129,7 +129,7 @@ def test_an_address_that_is_another_members_is_refused(cluster, tmp_path):
         newcomer(tmp_path, cluster.admin, peer=PEERS[2])
 
 
-def test_a_member_that_lost_its_directory_comes_back_to_its_place(cluster, tmp_path):
+def test_a_member_that_lost_its_directory_is_invited_under_its_old_id(cluster, tmp_path):
     settings, _ = newcomer(tmp_path, cluster.admin, member_id=3, peer=PEERS[3])
     assert settings.member_id == 3
 
@@ -151,7 +151,7 @@ def test_a_directory_that_is_there_comes_back_under_its_id(cluster, tmp_path):
     assert settings.member_id == 3
 
 
-def test_a_restart_needs_nobodys_answer(cluster, tmp_path):
+def test_a_restart_uses_the_stored_invitation(cluster, tmp_path):
     first, answer = newcomer(tmp_path, cluster.admin)
     first.directory.mkdir()
     (first.directory / "identity").touch()
@@ -332,7 +332,7 @@ def test_it_gives_up_in_time_and_says_why(cluster, joins):
     assert time.monotonic() - begin < 10
 
 
-def test_who_comes_back_waits_for_the_group_without_a_limit(cluster):
+def test_a_returning_member_waits_for_the_group_without_a_time_limit(cluster):
     """As after any restart. Fails when a unit file that still says `--join` ends a member whose group is not there."""
     cluster.engine.voters.add(4)
     cluster.engine.addresses[4] = "127.0.0.1:7104"

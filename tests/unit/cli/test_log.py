@@ -164,7 +164,7 @@ def test_what_is_no_directory_of_a_member(folder, tmp_path):
     assert run("verify").exit_code == 2
 
 
-def test_a_newer_format_leaves_no_verdict(folder):
+def test_verify_exits_with_4_for_a_newer_format(folder):
     path = segments(folder)[0]
     content = bytearray(path.read_bytes())
     content[8] += 1

@@ -106,14 +106,14 @@ def test_a_learner_is_waited_for(address, engine):
     assert 4 in engine.voters
 
 
-def test_a_follower_that_does_not_know_the_way_says_who_leads(address, engine):
+def test_a_follower_that_cannot_redirect_names_the_leader(address, engine):
     engine.leader = 2
     done = tenure("members", "remove", "3", "--timeout", "0.3", "--admin", address)
     assert done.exit_code == 1
     assert "not leader, leader is 2" in done.stderr
 
 
-def test_nobody_there():
+def test_an_address_without_a_server_exits_with_1():
     with socket.create_server(("127.0.0.1", 0)) as gone:
         address = f"127.0.0.1:{gone.getsockname()[1]}"
     done = tenure("members", "list", "--admin", address)

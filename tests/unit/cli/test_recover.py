@@ -80,6 +80,6 @@ def test_what_cannot_be_recovered_ends_with_1(directory, tmp_path):
 
 
 @pytest.mark.parametrize("address", ["", "10.0.0.2", "10.0.0.2:0", "10.0.0.2:port"])
-def test_an_address_that_nobody_can_reach_is_refused(directory, address):
+def test_a_malformed_address_is_refused(directory, address):
     assert recover(directory, UNDERSTOOD, address=address).exit_code == 2
     assert cluster_of(directory) == OLD

@@ -233,11 +233,11 @@ def test_where_to_listen_is_said_for_all_for_one_or_by_flags():
     assert parse_settings(of_its_own, member_id=1, listen="10.0.0.2:1").own.listen == "10.0.0.2:1"
 
 
-def test_who_says_only_where_it_listens_is_found_where_the_member_is():
+def test_a_listen_address_alone_is_advertised_with_the_host_of_the_member():
     own = parse_settings(table(), member_id=1, redis_listen="0.0.0.0:6379").own
     assert (own.redis, own.redis_listen) == ("127.0.0.1:6379", "0.0.0.0:6379")
 
 
-def test_a_place_to_listen_is_an_address():
+def test_listen_must_be_an_address():
     with pytest.raises(InvalidArgument, match=r"members\.1\.listen"):
         parse_settings(table() | {"listen": "everywhere"}, member_id=1)

@@ -320,7 +320,7 @@ def test_close_ends_the_lease_and_the_registration_and_may_leave_the_engine_open
         coordinator.lease_read()
 
 
-def test_a_closed_coordinator_reads_nothing_although_its_engine_lives():
+def test_a_closed_coordinator_reads_nothing_although_its_engine_runs():
     engine = LeaseKeepingEngine()
     coordinator = Coordinator(engine, close_engine=False)
     assert coordinator.try_lease_read() == 0

@@ -23,7 +23,7 @@ def parts():
     return lease, FencedRead(Fence(lease, applied), slower).lease_read, asked
 
 
-def test_under_a_lease_the_applied_index_is_the_answer_and_nobody_else_is_asked(parts):
+def test_under_a_lease_the_applied_index_is_returned_without_the_fallback(parts):
     lease, lease_read, asked = parts
     assert lease.extend(clock.now_ns() + 10**10, lease.generation)
     assert lease_read() == 7

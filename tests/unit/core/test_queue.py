@@ -18,7 +18,7 @@ def test_capacity_is_rounded_up_to_a_power_of_two(wanted: int) -> None:
     assert capacity < max(2 * wanted, 3)
 
 
-def test_a_queue_nobody_could_hold_is_refused() -> None:
+def test_a_queue_too_large_to_allocate_is_refused() -> None:
     with pytest.raises(MemoryError):
         PointerQueue(1 << 60)
 

@@ -42,7 +42,7 @@ def test_files_without_keys(tmp_path, text, message):
         read_access_keys(written(tmp_path, text))
 
 
-def test_a_file_that_everybody_reads_has_no_secrets(tmp_path):
+def test_a_world_readable_file_is_refused(tmp_path):
     with pytest.raises(CredentialsError, match="chmod 600"):
         read_access_keys(written(tmp_path, "", 0o644))
 

@@ -219,7 +219,7 @@ def capacity(answer):
     return found["CapacityUnits"] if isinstance(found, dict) else found
 
 
-def test_units(table):
+def test_consumed_capacity(table):
     told = {"ReturnConsumedCapacity": "TOTAL"}
     large = {"p": {"S": "k"}, "a": {"S": "x" * 5000}}
     assert capacity(table("PutItem", TableName="things", Item=large, **told)) == 5
@@ -238,7 +238,7 @@ def test_units(table):
     )
 
 
-def test_units_of_indexes(db):
+def test_consumed_capacity_of_indexes(db):
     name = {
         "IndexName": "idx",
         "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}],

@@ -55,7 +55,7 @@ def dated(monkeypatch):
     database.close()
 
 
-def test_items_end_by_the_groups_date(dated):
+def test_items_expire_by_the_groups_date(dated):
     dated("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
     dated.put(p="a", ends=THEN + 10)
     upkeep = Upkeep(dated.space)

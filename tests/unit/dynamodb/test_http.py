@@ -101,7 +101,7 @@ def test_every_answer_is_dated(server, asked):
         assert client.recv(10_000).count(b"\r\ndate: ") == 1
 
 
-def test_browsers_get_leave_only_where_requests_are_signed(server, guarded):
+def test_cors_is_allowed_only_where_requests_are_signed(server, guarded):
     asked = {
         "Origin": "http://a",
         "Access-Control-Request-Headers": "x-amz-target",
@@ -239,7 +239,7 @@ def test_blanks_between_parts_do_not_matter(guarded):
     assert ask(guarded, headers={**headers, "Authorization": headers["Authorization"].replace(", ", ",")})[0] == 200
 
 
-def test_who_is_kept_out(guarded):
+def test_missing_wrong_and_malformed_signatures_are_refused(guarded):
     headers = signed(guarded)
     assert kind(ask(guarded)) == "MissingAuthenticationTokenException"
     assert kind(ask(guarded, headers=signed(guarded, "AKIDXXX"))) == "UnrecognizedClientException"

@@ -191,7 +191,7 @@ def test_an_index_that_comes_later_has_the_items_that_fit(table):
         table("UpdateTable", TableName="things", GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "late"}}])
 
 
-def test_a_large_table_is_entered_behind_the_clients_back(table):
+def test_an_index_of_a_large_table_is_backfilled_in_the_background(table):
     for number in range(1100):
         table.put(p=f"k{number}", g="one")
     assert add_index(table)["GlobalSecondaryIndexes"][0]["IndexStatus"] == "CREATING"

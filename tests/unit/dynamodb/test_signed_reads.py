@@ -136,7 +136,7 @@ def test_what_sdks_sign_takes_the_short_way(guarded, how):
         {"names": ("x-amz-date",)},
     ],
 )
-def test_nobody_else_gets_in_on_either_way(guarded, how):
+def test_a_badly_signed_request_is_refused_on_both_paths(guarded, how):
     assert guarded.is_let_in(signed())
     assert not guarded.is_let_in(signed(**how))
     assert guarded.is_let_in(signed())

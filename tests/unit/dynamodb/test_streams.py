@@ -72,7 +72,7 @@ def test_a_stream_that_has_ended_has_no_next_iterator(streamed):
     assert streamed("ListStreams", TableName="things")["Streams"][0]["StreamArn"] == arn(streamed)
 
 
-def test_what_time_removes_is_told_as_the_services_doing(streamed):
+def test_expired_items_are_recorded_as_removed_by_the_service(streamed):
     streamed("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
     streamed.put(p="a", ends=1_800_000_000)
     streamed.run(Upkeep(streamed.space, clock=lambda: 1_800_000_001).round())

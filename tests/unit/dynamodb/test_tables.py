@@ -22,7 +22,7 @@ def index(name="idx", keys=BOTH, **projection):
     return {"IndexName": name, "KeySchema": keys, "Projection": projection or {"ProjectionType": "ALL"}}
 
 
-def test_a_description_has_what_clients_look_at(table):
+def test_a_description_has_the_fields_that_clients_read(table):
     table.put(p="k")
     told = table("DescribeTable", TableName="things")["Table"]
     assert told["TableStatus"] == "ACTIVE"
@@ -317,7 +317,7 @@ def test_time_to_live_is_switched_once(table):
         ttl(table, enabled=False)
 
 
-def test_items_end_when_their_time_has_passed(table):
+def test_items_expire_when_their_time_has_passed(table):
     now = 1_800_000_000
     table.put(p="before", ends=now - 50)
     ttl(table, enabled=True)
@@ -350,7 +350,7 @@ def test_the_leader_does_the_upkeep(table, monkeypatch):
     assert table.run(upkeep.round())
 
 
-def test_a_large_table_is_counted_behind_the_clients_back(table):
+def test_a_large_table_is_counted_in_the_background(table):
     for number in range(2100):
         table.put(p=str(number))
     assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # at least this many

@@ -4,7 +4,7 @@ from tenure.adapters.dynamodb import indexing
 from tenure.adapters.dynamodb.upkeep import Upkeep
 
 
-def test_large_items_end_in_several_steps(db, monkeypatch):
+def test_large_items_expire_in_several_steps(db, monkeypatch):
     db.table(StreamSpecification={"StreamEnabled": True, "StreamViewType": "OLD_IMAGE"})
     for number in range(10):
         db.put(p=f"k{number}", a="x" * 1000, ends=1_800_000_000)
@@ -18,7 +18,7 @@ def test_large_items_end_in_several_steps(db, monkeypatch):
     assert left == [5, 4, 3, 0]
 
 
-def test_an_index_with_long_keys_is_entered_in_several_steps(db, monkeypatch):
+def test_an_index_with_long_keys_is_backfilled_in_several_steps(db, monkeypatch):
     monkeypatch.setattr(indexing, "STEP_BYTES", 5000)
     db.table()
     for number in range(20):
@@ -37,7 +37,7 @@ def test_an_index_with_long_keys_is_entered_in_several_steps(db, monkeypatch):
     assert db("Scan", TableName="things", IndexName="late")["Count"] == 20
 
 
-def test_a_table_that_cannot_be_entered_holds_up_no_other_one(db, monkeypatch):
+def test_a_table_that_cannot_be_backfilled_holds_up_no_other_one(db, monkeypatch):
     index = {"IndexName": "late", "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}]}
     for name in ("aside", "things"):
         db.table(name)

@@ -153,12 +153,12 @@ def test_no_fsync_warns_where_it_is_written():
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "127.8.9.1", "::1"])
-def test_loopback_needs_no_word(address):
+def test_loopback_needs_no_insecure_setting(address):
     check_listen_address(address, insecure=False, lacking=["a secret"])
 
 
 @pytest.mark.parametrize("address", ["0.0.0.0", "::", "192.0.2.7", "fe80::1"])
-def test_any_other_address_needs_the_operators_word(address):
+def test_any_other_address_needs_credentials_or_the_insecure_setting(address):
     with pytest.raises(InvalidArgument, match=r"^insecure: .*a secret and a key"):
         check_listen_address(address, insecure=False, lacking=["a secret", "a key"])
     check_listen_address(address, insecure=True, lacking=["a secret"])

@@ -90,7 +90,7 @@ def test_a_certificate_comes_with_its_key():
         Config(secret_file="")
 
 
-def test_whom_a_member_knows_by_what(tmp_path):
+def test_a_certificate_serves_clients_and_with_an_authority_also_authenticates_members(tmp_path):
     ours = Authority(tmp_path)
     own = ours.issue()
     certificate = {"certificate_file": own.certificate, "key_file": own.key}

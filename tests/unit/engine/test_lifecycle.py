@@ -31,7 +31,7 @@ def test_closing_twice_stops_the_host_once():
         life.check()
 
 
-def test_all_who_close_return_at_the_same_end():
+def test_concurrent_closes_all_return_after_the_one_shutdown():
     core = FakeCore(close_takes_s=0.2)
     life = Lifecycle(core, 5.0)
     returned = []
@@ -179,7 +179,7 @@ def test_a_limit_that_is_no_number_is_refused_and_ends_nothing():
     life.close()
 
 
-def test_a_host_is_stopped_also_when_nobody_can_say_whether_it_has_drained():
+def test_a_host_is_stopped_even_if_the_drain_check_raises():
     core = FakeCore()
     life = Lifecycle(core, 1.0)
     life.before_stop(lambda: 1 / 0)

@@ -52,7 +52,7 @@ def test_a_machine_that_cannot_go_back_names_the_command_and_what_to_do():
         assert "restart this member" in str(error)
 
 
-def test_no_leader_names_nobody(outcomes):
+def test_without_a_leader_the_error_has_no_leader_hint(outcomes):
     error = outcomes.error(Call.READ, Code.NO_LEADER, 0)
     assert type(error) is errors.NotLeader
     assert (error.leader, error.address) == (None, None)
@@ -120,7 +120,7 @@ def test_a_late_write_is_unknown_and_a_late_read_is_a_timeout():
     assert type(timed_out(Call.CONTROL)) is errors.Timeout
 
 
-def test_reads_look_for_a_leader_but_do_not_insist_on_an_overloaded_one():
+def test_reads_retry_while_there_is_no_leader_but_not_on_overload():
     assert all(is_transient(code) for code in (Code.NO_LEADER, Code.NOT_LEADER, Code.STEPPED_DOWN, Code.TRANSFER))
     assert not any(is_transient(code) for code in (Code.OVERLOADED, Code.FAILED, Code.CLOSED, Code.MEMORY))
 

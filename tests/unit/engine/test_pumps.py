@@ -70,7 +70,7 @@ def test_a_loss_counts_though_the_win_was_never_seen(core, lifecycle):
     assert run_events(core, lifecycle, (LOST, FOLLOWER, 3, 0, 0)) == ["first", "second"]
 
 
-def test_a_callback_that_raises_harms_nobody(core, lifecycle, caplog):
+def test_a_callback_that_raises_does_not_stop_the_others(core, lifecycle, caplog):
     pump = EventPump(core, lifecycle)
     calls = []
 
@@ -86,7 +86,7 @@ def test_a_callback_that_raises_harms_nobody(core, lifecycle, caplog):
     assert "mine" in caplog.text
 
 
-def test_what_fails_beside_the_callbacks_does_not_keep_them_from_being_called(core, lifecycle, caplog):
+def test_callbacks_run_even_if_the_event_handler_raises(core, lifecycle, caplog):
     def follow(kind, code):
         raise RuntimeError("nobody expected that")
 

@@ -27,6 +27,6 @@ def test_without_either_there_are_no_redis_clients():
     assert redis_place(None, None, "one.example") is None
 
 
-def test_an_address_that_nobody_can_dial_is_refused_beside_another_one():
+def test_a_wildcard_address_is_refused_when_a_listen_address_is_given_too():
     with pytest.raises(InvalidArgument, match="cannot be dialled"):
         redis_place("0.0.0.0:6379", "0.0.0.0:6379", "one.example")

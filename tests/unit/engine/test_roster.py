@@ -70,7 +70,7 @@ def test_the_latest_entry_of_the_log_wins_however_often_the_log_repeats_itself(c
             assert once.entry(id) == RosterEntry(id, address, index)
 
 
-def test_who_was_removed_stays_in_the_book_without_an_address():
+def test_a_removed_member_stays_in_the_roster_without_an_address():
     removed = THREE.with_entry(2, None, 40)
     assert removed.entry(2) == RosterEntry(2, None, 40)
     assert 2 not in removed.addresses

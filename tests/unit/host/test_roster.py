@@ -31,7 +31,7 @@ def test_what_a_later_entry_says_wins() -> None:
     assert view.entries() == [(1, 6, 0, "127.0.0.1:4")]
 
 
-def test_beside_one_entry_a_later_start_knows_better() -> None:
+def test_at_the_same_log_index_a_later_start_wins() -> None:
     view = RosterView()
     assert view.set(1, 5, b"127.0.0.1:1")
     assert view.set(1, 5, b"one.example:2", start=3)
@@ -44,7 +44,7 @@ def test_beside_one_entry_a_later_start_knows_better() -> None:
     assert not view.set(1, 5, b"127.0.0.1:6", start=10)
 
 
-def test_nobody_tells_a_host_where_it_is_itself() -> None:
+def test_no_peer_overrides_the_own_address_of_a_host() -> None:
     view = RosterView()
     view.set(1, 0, b"127.0.0.1:1")
     assert view.claim(1, 7, b"127.0.0.1:2")

@@ -67,7 +67,7 @@ def with_bad_checksum(frame: bytes) -> bytes:
     ],
     ids=range(10),
 )
-def test_a_stranger_who_does_not_say_hello_is_cut_off(data: bytes, reason: str) -> None:
+def test_a_stranger_that_does_not_say_hello_is_cut_off(data: bytes, reason: str) -> None:
     one = host()
     peer = RawPeer.dial(one)
     peer.send(data)
@@ -238,7 +238,7 @@ def test_hosts_of_different_clusters_refuse_each_other() -> None:
 # ---- H28: one identity, several processes
 
 
-def test_h28_a_copied_directory_is_refused_while_the_original_lives() -> None:
+def test_h28_a_copied_directory_is_refused_while_the_original_runs() -> None:
     one, original = endpoint(1), endpoint(2, start_counter=5)
     mesh(one, original)
     copy = endpoint(2, start_counter=5)
@@ -270,7 +270,7 @@ def test_h28_a_later_start_supersedes_and_the_earlier_one_stays_out() -> None:
     pump_until(lambda: connected(one, later), one, later)
 
 
-def test_h28_who_is_refused_hears_which_start_is_known_and_whether_it_lives() -> None:
+def test_h28_a_refused_host_is_told_which_start_is_known_and_whether_it_runs() -> None:
     one = host()
     living = RawPeer.shaken(one, start_counter=5, nonce=1)
     living.send(message_frame(heartbeat(2, 1)))
@@ -344,7 +344,7 @@ def test_a_dialler_that_gave_up_does_not_displace_a_living_connection() -> None:
 # ---- silence and crowds
 
 
-def test_a_stranger_who_says_nothing_is_cut_off() -> None:
+def test_a_connection_that_never_completes_its_hello_is_cut_off() -> None:
     one = host()
     one.set_handshake_timeout(DEADLINE_NS)
     silent, slow = RawPeer.dial(one), RawPeer.dial(one)
@@ -472,14 +472,14 @@ def test_a_stranger_that_says_nothing_is_cut_off_and_keeps_only_other_strangers_
 
 
 @pytest.mark.parametrize("id", [0, 1])
-def test_nobody_may_come_as_this_host(id: int) -> None:
+def test_no_peer_may_claim_the_id_of_this_host(id: int) -> None:
     one = endpoint(1, meets_strangers=True)
     peer = RawPeer.dial(one)
     peer.send(hello_frame(from_=id))
     assert peer.refusal(one) == "member"
 
 
-def test_who_was_introduced_is_met_when_it_dials_again() -> None:
+def test_an_introduced_host_connects_once_it_is_added_as_a_peer() -> None:
     one, two = endpoint(1, meets_strangers=True), endpoint(2, greeting=b"hello")
     two.add_peer(1, "127.0.0.1", one.port)
     pump_until(lambda: one.totals()["closed"].get("introduced"), one, two)

@@ -50,7 +50,7 @@ def test_a_peer_is_not_lost_with_its_name(names: Names) -> None:
     pump_until(lambda: connected(one, two), one, two)
 
 
-def test_a_peer_is_looked_for_at_all_its_places() -> None:
+def test_a_peer_is_dialled_at_all_its_addresses() -> None:
     one, two = endpoint(1), endpoint(2)
     nobody = endpoint(3)
     one.add_peer(2, "127.0.0.1", nobody.port)
@@ -61,7 +61,7 @@ def test_a_peer_is_looked_for_at_all_its_places() -> None:
     assert [why for _, _, why in one.whereabouts(2)["places"]] == ["turned_away", "refused", None]
 
 
-def test_a_connection_that_stands_outlives_a_wrong_address() -> None:
+def test_an_open_connection_outlives_a_wrong_address() -> None:
     one, two = endpoint(1), endpoint(2)
     one.add_peer(2, "127.0.0.1", two.port)
     two.add_peer(1, "127.0.0.1", one.port)

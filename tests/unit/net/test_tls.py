@@ -104,7 +104,7 @@ def test_messages_of_any_size_arrive() -> None:
     assert arrived == payloads
 
 
-def test_who_sends_much_is_read_bit_by_bit() -> None:
+def test_a_peer_that_sends_much_is_read_in_bounded_steps() -> None:
     """What OpenSSL took ahead is no reason to keep reading: the other peers have their turn."""
     one, other = (endpoint(id, tls=sharing(FIRST)) for id in (1, 2))
     mesh(one, other)
@@ -122,7 +122,7 @@ def test_who_sends_much_is_read_bit_by_bit() -> None:
     assert arrived == payloads
 
 
-def test_who_listens_learns_nothing() -> None:
+def test_an_eavesdropper_learns_nothing() -> None:
     secrecy = b"the price of tomorrow"
     for tls, is_seen in ((None, True), (sharing(FIRST), False)):
         one, other = (endpoint(id, tls=tls) for id in (1, 2))

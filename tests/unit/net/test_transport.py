@@ -83,7 +83,7 @@ def test_it_listens_on_numeric_addresses_only(address: str) -> None:
 
 
 @pytest.mark.parametrize("place", [("", 1), ("127.0.0.1", 0)])
-def test_what_cannot_be_dialled_is_no_place(place: tuple[str, int]) -> None:
+def test_an_address_that_cannot_be_dialled_is_refused(place: tuple[str, int]) -> None:
     one = endpoint(1)
     with pytest.raises(OSError, match="Invalid argument"):
         one.add_peer(2, *place)
@@ -110,7 +110,7 @@ def test_a_peer_is_added_once_and_is_another_host() -> None:
 # ---- messages that are not sent
 
 
-def test_a_message_to_nobody_is_dropped() -> None:
+def test_a_message_to_an_unknown_peer_is_dropped() -> None:
     one = endpoint(1)
     assert not one.send(heartbeat(1, 7))
     one.pump()

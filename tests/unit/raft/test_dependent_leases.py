@@ -45,7 +45,7 @@ def test_a_transfer_withdraws_it_in_the_step_that_queues_timeout_now() -> None:
     assert not lease.valid_at(NOW)
 
 
-def test_it_is_withdrawn_at_once_where_nobody_leads() -> None:
+def test_it_is_withdrawn_at_once_on_a_member_that_does_not_lead() -> None:
     node = member(lease=Lease())
     lease = Lease()
     lease.extend(FAR, lease.generation)
@@ -53,7 +53,7 @@ def test_it_is_withdrawn_at_once_where_nobody_leads() -> None:
     assert not lease.valid_at(NOW)
 
 
-def test_taken_back_it_stands_on_its_own() -> None:
+def test_once_dropped_it_no_longer_depends_on_the_member() -> None:
     node, lease = leader()
     node.add_dependent(lease)
     node.drop_dependent(lease)  # once of twice
@@ -72,7 +72,7 @@ def test_a_member_that_is_gone_closes_what_depends_on_it() -> None:
     assert lease.generation == 0
 
 
-def test_the_word_outlives_the_object_that_was_registered() -> None:
+def test_the_lease_word_outlives_the_object_that_was_registered() -> None:
     node, lease = leader()
     del lease
     node.step_down(NOW)

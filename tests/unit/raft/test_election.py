@@ -208,7 +208,7 @@ def alone(log: tuple[Entry, ...] = (), *, applied: int = 0) -> RawNode:
     return RawNode(1, voters=(1,), entries=log, hard_state=state, applied=applied, **options)
 
 
-def test_who_is_alone_leads_at_the_first_tick_also_after_a_restart() -> None:
+def test_a_sole_member_leads_at_the_first_tick_also_after_a_restart() -> None:
     node = alone()
     for _ in range(2):
         assert node.role == "StateFollower"
@@ -219,7 +219,7 @@ def test_who_is_alone_leads_at_the_first_tick_also_after_a_restart() -> None:
         node = alone(founding, applied=len(founding))
 
 
-def test_who_may_have_been_joined_waits_for_a_leader() -> None:
+def test_a_sole_member_with_an_unapplied_addition_waits_for_a_leader() -> None:
     log = (Entry(1, 1), Entry(1, 2, encode_change([Change("v", 2)]), 2))
     node = alone(log, applied=1)
     node.tick(NOW + MS)

@@ -138,7 +138,7 @@ def test_the_list_counts_learners_too() -> None:
     assert room.leaders == []
 
 
-def test_nothing_is_founded_beside_data() -> None:
+def test_no_second_group_is_founded_while_a_member_has_data() -> None:
     room = Room(1, voters=(1,))
     room.tick()
     room.nodes[1].propose(b"data", room.now)
@@ -228,7 +228,7 @@ def test_a_voter_that_lost_its_disk_takes_no_part_and_says_so() -> None:
     assert lost.vote == 0
 
 
-def test_who_lost_its_disk_comes_back_as_somebody_else() -> None:
+def test_a_member_that_lost_its_disk_comes_back_under_a_new_id() -> None:
     room = Room(*ALL)
     room.tick(3)
     room.wipe(3)
@@ -259,7 +259,7 @@ def test_members_that_lost_their_disks_one_after_the_other_do_not_found_again() 
     assert {node.last_index for node in room.nodes.values()} == {0}
 
 
-def test_who_is_to_vote_learns_first() -> None:
+def test_a_new_member_must_be_a_learner_before_it_votes() -> None:
     room = Room(1, voters=(1,))
     room.tick()
     leader = room.nodes[1]
@@ -297,7 +297,7 @@ def test_a_directory_put_back_from_a_copy_is_noticed_and_caught_up() -> None:
     assert room.nodes[1].commit == 7  # counted again, for what it has again
 
 
-def test_who_is_behind_its_word_votes_for_nobody() -> None:
+def test_a_member_that_lost_acknowledged_entries_does_not_vote() -> None:
     room = Room(*ALL)
     member = put_back(room, 3, promise_bound_ns=0)
     assert room.nodes[1].word_of(3) == (1, 6)
@@ -329,7 +329,7 @@ def lead(room: Room, id: int) -> None:
     assert room.leaders == [id]
 
 
-def test_who_is_behind_its_word_elects_nobody_who_lacks_what_nobody_remembers() -> None:
+def test_a_member_that_lost_acknowledged_entries_elects_no_leader_that_lacks_others_it_forgot() -> None:
     """1 remembers what 3 acknowledged to it, but not what 3 acknowledged to 2 afterwards."""
     room = Room(*ALL)
     room.tick(3)
@@ -357,7 +357,7 @@ def test_who_is_behind_its_word_elects_nobody_who_lacks_what_nobody_remembers() 
     assert set(room.leaders) - {2}, "it votes again"
 
 
-def test_who_is_behind_its_word_has_no_vote_before_it_has_all_of_a_leader_s_log() -> None:
+def test_a_member_that_lost_acknowledged_entries_votes_only_once_it_has_the_whole_log_of_a_leader() -> None:
     room = Room(*ALL)
     member = put_back(room, 3)
     nonce = member.group_nonce

@@ -79,7 +79,7 @@ def test_the_offset_of_the_date_is_no_part_of_the_time() -> None:
     assert node.time_ns(NOW) == WALL - 7 * HOUR
 
 
-def test_nobody_begins_before_the_time_that_the_log_has_reached() -> None:
+def test_a_leader_never_begins_before_the_time_that_the_log_has_reached() -> None:
     node = leader(WALL)
     node.begin_time(0, WALL + HOUR, NOW)
     assert node.time_ns(NOW) == WALL + HOUR
@@ -94,7 +94,7 @@ def test_no_median_without_a_majority() -> None:
     assert node.median_wall_ns(NOW + 11 * SECOND) == 0, "what was said long ago still counts"
 
 
-def test_a_message_that_waited_while_its_receiver_stood_still_does_not_set_the_time_back() -> None:
+def test_a_message_that_waited_while_its_receiver_was_paused_does_not_set_the_time_back() -> None:
     """After 8 s in a socket it may do so by what two clocks can drift apart in 8 s: two sevenths and a little."""
     node = member(rate_numerator=1, rate_denominator=8)
     node.step(heartbeat(NOW + AHEAD), NOW)

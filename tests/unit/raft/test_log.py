@@ -49,7 +49,7 @@ def test_a_malformed_append_is_ignored(message: Message) -> None:
 
 @pytest.mark.parametrize("huge", [2**62, 2**63, 2**64 - 1])
 @pytest.mark.parametrize("what", ["term", "index", "log_term", "commit", "reject_hint", "snapshot"])
-def test_a_count_that_no_group_lives_to_see_is_ignored(what: str, huge: int) -> None:
+def test_an_impossibly_large_term_or_index_is_ignored(what: str, huge: int) -> None:
     node = member(terms=(1, 1))
     fields = {"term": 1, "index": 12, "log_term": 1, "commit": 12}
     if what != "snapshot":

@@ -145,7 +145,7 @@ def test_a_change_that_cannot_be_made_is_refused_and_leaves_nothing(
     assert change(node, "v4") is None
 
 
-def test_who_may_not_propose_says_why() -> None:
+def test_a_member_that_may_not_propose_says_why() -> None:
     node = member()
     with pytest.raises(errors.NotLeader):
         change(node, "v4")
@@ -307,7 +307,7 @@ def test_a_read_of_a_stranger_is_refused_and_not_left_to_wait() -> None:
     assert [str(each) for each in flush(node)] == ["1->9 MsgReadIndexResp Term:2 Log:0/0 Rejected (Hint: 0) Read:5"]
 
 
-def test_reads_that_waited_for_members_that_leave_are_confirmed_by_who_stays() -> None:
+def test_reads_that_waited_for_leaving_members_are_confirmed_by_the_remaining_ones() -> None:
     node = leader(voters=(1, 2))
     node.read_index(1, NOW)
     change(node, "r2")
@@ -368,7 +368,7 @@ def test_a_switch_goes_on_in_the_next_generation() -> None:
     )  # what was proved under the former configuration comes too late
 
 
-def test_who_invalidated_the_word_has_ended_the_term_s_lease_for_the_next_configuration_too() -> None:
+def test_an_invalidated_lease_stays_ended_in_the_next_configuration_of_its_term() -> None:
     node, lease = leader_with_lease()
     lease.invalidate()
     change(node, "v4")
@@ -390,7 +390,7 @@ def test_a_leader_that_is_no_voter_any_more_has_no_lease_in_its_term(text: str) 
     assert not lease.valid_at(NOW + 1)
 
 
-def test_a_leader_that_removes_itself_goes_once_those_who_stay_have_heard_of_it() -> None:
+def test_a_leader_that_removes_itself_steps_down_once_the_remaining_voters_know() -> None:
     node, lease = leader_with_lease()
     ready = handed_out(node, "r1")
     node.apply_conf_change(ready.committed[0], NOW)

@@ -313,7 +313,7 @@ def granted_lease() -> tuple[RawNode, Lease]:
     ],
     ids=["transfer", "step down", "higher term", "failure"],
 )
-def test_the_word_is_cleared_in_the_step_that_gives_leadership_away(withdraw: Any) -> None:
+def test_the_lease_word_is_cleared_in_the_step_that_gives_leadership_away(withdraw: Any) -> None:
     node, lease = granted_lease()
     generation = lease.generation
     withdraw(node)
@@ -332,7 +332,7 @@ def test_replies_after_a_transfer_bring_no_lease_back() -> None:
     assert [each.promise_ns for each in flush(node) if each.type == "MsgHeartbeat"] == [0, 0]
 
 
-def test_leases_off_means_no_stamp_no_promise_and_no_word() -> None:
+def test_leases_off_means_no_stamp_no_promise_and_no_lease() -> None:
     lease = Lease()
     node = member(lease=lease)
     elect(node)

@@ -21,7 +21,7 @@ def test_members_change_and_nothing_breaks(seed: int) -> None:
     assert world.heal(), f"no progress after everybody came back: {world.counts}"
 
 
-def test_these_worlds_are_worth_something() -> None:
+def test_these_worlds_exercise_changes_leases_crashes_and_snapshots() -> None:
     total: Counter[str] = Counter()
     for seed in SEEDS[:8]:
         total += World(seed).run(STEPS)

@@ -146,7 +146,7 @@ def members(reply: bytes) -> list[bytes]:
     return reply.split(b"\r\n")[2::2]
 
 
-def test_what_chance_takes_is_there_and_is_gone_afterwards(beside: Beside):
+def test_random_picks_come_from_the_collection_and_spop_removes_them(beside: Beside):
     everything = {b"m%d" % i for i in range(500)}
     beside.ours.call(b"SADD", b"s", *everything)
     beside.ours.call(b"HSET", b"h", *(word for m in everything for word in (m, m)))

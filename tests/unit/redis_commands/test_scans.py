@@ -95,7 +95,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: Red
 
 
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
-def test_a_scan_whose_place_is_gone_on_another_member_leaves_nothing_out(redis: RedisByHand, kind: str):
+def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(redis: RedisByHand, kind: str):
     names = [b"name:%04d" % i for i in range(300)]
     words = fill(redis, kind, names)
     steps = iter(range(1000))
@@ -124,7 +124,7 @@ def test_a_pattern_may_come_with_a_later_step(redis: RedisByHand):
     assert reply.split(b"\r\n")[5::2] == [b"m%02d" % i for i in range(20)]
 
 
-def test_a_key_that_has_ended_is_in_no_scan(redis: RedisByHand):
+def test_an_expired_key_is_in_no_scan(redis: RedisByHand):
     for i in range(100):
         redis.call(b"SET", b"k%d" % i, b"v", b"PX", b"%d" % (50 if i % 2 else 5000), now_ms=1000)
     alive = {b"k%d" % i for i in range(0, 100, 2)}

@@ -88,7 +88,7 @@ def test_coroutines_go_on_where_they_were_paused(redis: RedisByHand):
     assert redis.pauses > 5
 
 
-def test_memory_ends_before_the_machine_s(redis: RedisByHand):
+def test_a_script_hits_its_memory_limit_before_the_machine_runs_out(redis: RedisByHand):
     for script in (
         b"return #('x'):rep(1e9)",
         b"local s = 'x' while true do s = s .. s end",

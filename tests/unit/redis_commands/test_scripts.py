@@ -306,7 +306,7 @@ def test_what_a_script_may_only_read_it_cannot_write(beside: Beside):
     beside.call(b"GET", b"a")
 
 
-def test_keys_end_inside_of_scripts_too(beside: Beside):
+def test_keys_expire_inside_scripts_too(beside: Beside):
     beside.call(
         b"EVAL", b"redis.call('set', 'a', 1, 'px', 100000) return redis.call('pttl', 'a') > 99000 and 1 or 0", b"0"
     )

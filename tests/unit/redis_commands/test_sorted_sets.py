@@ -142,7 +142,7 @@ def test_scores_order_as_numbers_do_and_there_is_one_zero(beside: Beside):
     assert beside.ours.call(b"ZSCORE", b"zero", b"m") == b"$1\r\n0\r\n"
 
 
-def test_what_chance_takes_is_there(beside: Beside):
+def test_zrandmember_returns_distinct_members_with_their_scores(beside: Beside):
     beside.ours.call(b"ZADD", b"z", *(word for i in range(300) for word in (b"%d" % i, b"%d" % i)))
     reply = beside.ours.call(b"ZRANDMEMBER", b"z", b"100", b"WITHSCORES").split(b"\r\n")[2::2]
     assert reply[::2] == reply[1::2]

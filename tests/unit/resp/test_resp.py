@@ -127,7 +127,7 @@ def test_limits() -> None:
         RequestParser(arguments=2).feed(b"a b c\r\n")
 
 
-def test_who_has_not_shown_a_password_is_held_shorter() -> None:
+def test_an_unauthenticated_client_has_tighter_limits() -> None:
     with pytest.raises(ProtocolError, match="unauthenticated multibulk length"):
         RequestParser(authenticated=False).feed(b"*11\r\n")
     with pytest.raises(ProtocolError, match="unauthenticated bulk length"):

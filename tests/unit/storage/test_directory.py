@@ -102,7 +102,7 @@ def test_a_damaged_identity_is_refused_at_every_bit(open_log, folder):
             open_log()
 
 
-def test_somebody_elses_directory_is_not_touched(open_log, folder):
+def test_a_directory_with_unrelated_files_is_not_touched(open_log, folder):
     folder.mkdir()
     (folder / "thesis.txt").write_text("years of work")
     with pytest.raises(errors.StorageError) as caught:
@@ -119,7 +119,7 @@ def test_a_log_without_identity_is_not_a_fresh_directory(open_log, folder):
     assert "wal-" in caught.value.path
 
 
-def test_a_second_process_is_refused_while_the_first_lives(open_log, folder):
+def test_a_second_process_is_refused_while_the_first_has_the_directory_open(open_log, folder):
     code = (
         "import sys; from tenure import errors; from tenure._storage.wal import WriteAheadLog\n"
         "try: WriteAheadLog(sys.argv[1], bytes(range(16)), 7)\n"

@@ -42,7 +42,7 @@ def loaded(pieces) -> StoreByHand:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_a_dump_beside_changes_has_the_state_at_the_cut(seed):
+def test_a_dump_taken_during_changes_has_the_state_at_the_cut(seed):
     dice = random.Random(seed)
     member = Member(dice)
     member.change(dice.choice([0, 10, 300]))

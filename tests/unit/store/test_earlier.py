@@ -49,7 +49,7 @@ def test_a_basis_says_whether_anything_is_undecided():
         machine.read(b"a", 3)
 
 
-def test_what_has_ended_is_found_in_pages():
+def test_expired_keys_are_found_in_pages():
     machine = KeyValueMachine()
     ends = {b"%03d" % number: 1000 * (1 + number // 2) for number in range(40)}
     for key, ttl_ms in ends.items():

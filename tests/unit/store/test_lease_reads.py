@@ -69,7 +69,7 @@ def test_under_the_lease_they_answer(reads):
     assert 0 < reads._left_ms_now(b"k", None) <= 50_000
 
 
-def test_each_call_looks_at_the_lease_anew(reads):
+def test_each_call_checks_the_lease_again(reads):
     assert reads.get(b"k") == b"v"
     reads.lease.invalidate()
     assert reads.every(b"k") == LEFT_ALONE
@@ -89,7 +89,7 @@ def test_a_closed_fence_covers_nothing_although_the_lease_holds(reads):
     assert reads.lease.valid()
 
 
-def test_a_key_whose_end_clocks_dispute_is_left_alone(reads):
+def test_a_key_whose_expiry_is_undecided_is_left_alone(reads):
     reads.call(b"SET", b"short", b"v", b"PX", b"1")
     while reads.machine.get(b"short", settled=False) is not UNDECIDED:
         pass

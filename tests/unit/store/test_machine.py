@@ -61,7 +61,7 @@ def test_databases_are_apart(group):
         group.machine.get(b"k", database=17)
 
 
-def test_s10_a_key_that_has_ended_by_this_clock_alone_is_undecided(group):
+def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     machine = group.machine
     now = int(time.time() * 1000)
     group.call(b"SET", b"short", b"v", b"PX", b"20")
@@ -88,7 +88,7 @@ def test_s10_a_key_that_has_ended_by_this_clock_alone_is_undecided(group):
     assert machine.life(b"long", True) > 90_000
 
 
-def test_what_the_groups_time_has_passed_has_ended_before_it_is_removed(group):
+def test_a_key_expires_by_the_group_time_before_it_is_removed(group):
     now = int(time.time() * 1000)
     group.call(b"SET", b"a", b"v", b"PXAT", b"%d" % (now + 10_000))
     group.call(b"SET", b"b", b"v", wall_ms=now + 20_000)
@@ -112,7 +112,7 @@ def test_what_is_no_key_is_refused_and_keeps_no_state_alive(group):
     assert group.machine.get(b"k") is None
 
 
-def test_many_threads_read_beside_the_writer(group):
+def test_many_threads_read_while_one_writes(group):
     over = threading.Event()
     wrong: list[object] = []
 

@@ -71,7 +71,7 @@ def test_what_a_reader_held_back_is_freed_in_steps(reader):
 
 
 @pytest.mark.parametrize("reader", [pinned, held])
-def test_memory_comes_back_although_nobody_writes_any_more(reader):
+def test_memory_comes_back_without_further_writes(reader):
     tree = VersionedMap()
     tree.fill_ns(KEYS, 0, 64)
     before = tree.bytes_in_use

@@ -137,7 +137,7 @@ def store_time(member: Member) -> int:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_what_has_ended_stays_ended_in_a_group(seed):
+def test_an_expired_key_stays_expired_in_a_group(seed):
     ended = 0
     for part in range(100):
         group = Group(100 * seed + part)

@@ -100,7 +100,7 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
     assert verdicts == {DONE, CHANGED}
 
 
-def test_what_has_ended_is_in_no_range(group):
+def test_an_expired_key_is_in_no_range(group):
     group.write(b"SET", b"short", b"1", b"PX", b"1000")
     then = group.machine.hold()
     assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
@@ -110,7 +110,7 @@ def test_what_has_ended_is_in_no_range(group):
     assert group.judge(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
 
 
-def test_a_life_begins_when_it_is_written(group):
+def test_a_ttl_begins_when_it_is_written(group):
     assert group.judge(group.machine.hold(), writes={b"k": (b"v", 500)})[0] == DONE
     group.write(b"SET", b"other", b"", wall_ms=FIRST_MS + 499)
     assert group.machine.hold().get(b"k") == b"v"

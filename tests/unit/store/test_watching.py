@@ -91,7 +91,7 @@ def test_a_watcher_that_goes_on_behind_a_change_misses_nothing(group):
     }
 
 
-def test_a_place_ahead_of_this_member_is_waited_for(group):
+def test_a_cursor_ahead_of_this_member_is_waited_for(group):
     watcher = Watcher(group.machine, 3)
     for number in range(5):
         group.write(b"SET", b"k", b"%d" % number)
@@ -130,7 +130,7 @@ def test_a_flush_ends_the_watch(group, command):
         watcher.take()
 
 
-def test_a_reader_beside_a_writer_sees_everything_or_is_told(group):
+def test_a_reader_concurrent_with_a_writer_sees_every_change_or_is_told_of_the_gap(group):
     """The ring is written over all the time while it is read."""
     over = threading.Event()
     seen = 0
@@ -157,7 +157,7 @@ def test_a_reader_beside_a_writer_sees_everything_or_is_told(group):
     thread.join()
 
 
-def test_who_waits_is_woken_by_a_change(group):
+def test_a_waiting_watcher_is_woken_by_a_change(group):
     assert not await_change(group.machine, 0, 0.01)
     waiting = [threading.Thread(target=await_change, args=(group.machine, 0, 60.0)) for _ in range(3)]
     for one in waiting:
