@@ -83,7 +83,7 @@ cdef class LeaseStorm:
 
     cdef Lease lease
     cdef atomic[uint64_t] oldest_legal                    # every generation below it was withdrawn before it was stored
-    cdef atomic[int64_t] clock                            # what the extenders extend by: a counter, in lease units
+    cdef atomic[int64_t] clock                            # the counter that the extenders use, in lease units
 
     def __cinit__(self, Lease lease not None):
         self.lease = lease
@@ -115,7 +115,7 @@ cdef class LeaseStorm:
         cdef uint64_t seen
         with nogil:
             for _i in range(count):
-                # acquire: pairs with the mark's release
+                # acquire: pairs with the release store of `oldest_legal`
                 generation = <uint32_t> (self.oldest_legal.load(memory_order_acquire) - 1)
                 # relaxed: any number that grows will do
                 until = self.clock.fetch_add(1, memory_order_relaxed) << 20
@@ -252,7 +252,7 @@ def watch_index(AppliedIndex applied not None, int64_t last) -> int:
 
 
 def native_thread_facts(bytes name not None, size_t stack_bytes) -> dict[str, object]:
-    """Start a native thread, join it, and report what it found: unblocked signals, its name, its stack."""
+    """Start a native thread, join it, and report its unblocked signals, its name and its stack size."""
     cdef ThreadFacts facts
     cdef pthread_t thread
     cdef const char* c_name = name

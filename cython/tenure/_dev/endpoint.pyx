@@ -138,8 +138,7 @@ cdef class Endpoint:
                   str address="127.0.0.1", uint16_t port=0, uint64_t max_frame_bytes=16 << 20,
                   uint64_t max_queued_bytes=64 << 20, bint meets_strangers=False, bytes greeting=None,
                   SecureContext tls=None):
-        """With a greeting, every peer that is reached gets it first, as data of the kind GREETING. Without `tls`, in the clear.
-        """
+        """Every peer that is reached first gets `greeting`, as data of the kind GREETING. Without `tls`, no encryption."""
         cdef TransportConfig config
         cdef TransportCallbacks callbacks
         cdef int error = 0
@@ -311,14 +310,14 @@ cdef class Endpoint:
         return fetched
 
     def statistics(self, uint64_t peer) -> dict:
-        """What was counted for one peer."""
+        """The counters of one peer."""
         cdef PeerStatistics statistics
         if not transport_statistics(self.opened(), peer, &statistics):
             raise KeyError(peer)
         return statistics
 
     def totals(self) -> dict:
-        """What was counted for all: `closed` and the two kinds of `refused` by name, zeros left out."""
+        """The counters of all peers: `closed` and the two kinds of `refused` by name, without zeros."""
         cdef TransportStatistics totals
         cdef dict closed = {}, refused = {}, was_refused = {}
         cdef int code
@@ -363,7 +362,7 @@ def encode_message(Message message not None, uint16_t version=PROTOCOL_VERSION_M
 def decode_message(bytes data not None, uint16_t version=PROTOCOL_VERSION_MAX) -> Message | None:
     """The message, or None if the bytes are not a valid encoding."""
     cdef CMessage c
-    # a copy of exactly this size, so that a sanitizer sees a step beyond it
+    # an exact-size copy, so that a sanitizer catches reads past its end
     cdef size_t size = <size_t>len(data)
     cdef char* copy = <char*>malloc(size if size else 1)
     cdef CodecResult result

@@ -127,7 +127,7 @@ cdef struct HeldFile:
 
 cdef struct HeldName:
     int kind
-    int fd                      # HELD_CREATE: the nameless file, of our own
+    int fd                      # HELD_CREATE: our descriptor of the unnamed file
     char path[PATH_BYTES]
     char to[PATH_BYTES]         # HELD_RENAME
 
@@ -621,7 +621,7 @@ def configure(str specification not None) -> None:
 
 
 def clear() -> None:
-    """No faults any more. What was held is lost."""
+    """Remove all faults. Unsynced data that was held back is lost."""
     global holding, short_write, stall_at, stall_ns
     let_syncs_go()
     file_hooks_install(NULL)
@@ -647,5 +647,5 @@ def let_syncs_go() -> None:
 
 
 def calls() -> dict[str, int]:
-    """How often each kind of operation was asked for since `configure`."""
+    """How often each kind of operation was called since `configure`."""
     return {name: troubles[<int> kind].calls for name, kind in KIND_NAMES.items()}

@@ -42,7 +42,7 @@ cdef class RedisByHand:
 
     @property
     def max_value_bytes(self) -> int:
-        """The limit for what commands make from now on."""
+        """The size limit for values that later commands create."""
         return self.leader.head.most_value
 
     @max_value_bytes.setter

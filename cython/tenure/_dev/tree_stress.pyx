@@ -167,7 +167,7 @@ cdef class HeldMap:
         return self.map.items_of(self.hold.root.databases[0].keys)
 
     def release(self) -> None:
-        """Read nothing of it any more. May be repeated."""
+        """Release the state. May be called more than once."""
         if self.hold != NULL:
             hold_end(self.map.versions, self.hold)
             self.hold = NULL
@@ -238,7 +238,7 @@ cdef class VersionedMap:
         return before
 
     def clear(self) -> None:
-        """Drop everything as a whole."""
+        """Drop all keys at once."""
         self.begin(0)
         retire_tree(self.versions, self.versions.head.databases[0].keys)
         self.versions.head.databases[0].keys = 0
@@ -253,7 +253,7 @@ cdef class VersionedMap:
         return self.items_of(self.versions.head.databases[0].keys)
 
     def committed(self) -> list:
-        """What a reader sees."""
+        """The committed state, as a reader sees it."""
         cdef int32_t slot
         cdef const Root* root = versions_pin(self.versions, &slot)
         found = self.items_of(root.databases[0].keys)
@@ -280,7 +280,7 @@ cdef class VersionedMap:
         return rank, found, before, None if at == NULL else bytes_of(item_key(at, self.shape))
 
     def fault(self) -> str | None:
-        """What is wrong with the head's tree."""
+        """Check the head's tree and describe any defect."""
         cdef uint32_t root = self.versions.head.databases[0].keys
         cdef uint64_t count = 0
         if root == 0:
@@ -297,7 +297,7 @@ cdef class VersionedMap:
         self.savepoints.append((<char*>&savepoint)[:sizeof(Savepoint)])
 
     def undo(self) -> None:
-        """Back to the last `save`."""
+        """Roll back to the last `save`."""
         cdef Savepoint savepoint
         cdef bytes saved = self.savepoints.pop()
         memcpy(&savepoint, <const char*>saved, sizeof(Savepoint))
@@ -310,7 +310,7 @@ cdef class VersionedMap:
             raise MemoryError("no memory to seal")
 
     def commit(self, uint64_t index) -> bool:
-        """Readers see what was sealed up to there."""
+        """Make the states sealed up to this entry visible to readers."""
         return versions_commit(self.versions, index)
 
     def forget(self, uint64_t index) -> None:
@@ -319,7 +319,7 @@ cdef class VersionedMap:
         versions_forget(self.versions, index)
 
     def hold(self) -> HeldMap:
-        """The committed state, for as long as it is wanted."""
+        """Hold the committed state until it is released."""
         cdef HeldMap held = HeldMap.__new__(HeldMap)
         cdef int32_t slot
         cdef const Root* root = versions_pin(self.versions, &slot)

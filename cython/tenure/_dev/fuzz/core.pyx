@@ -105,7 +105,7 @@ cdef bint fill_entries(Message* m, Cursor* cursor) noexcept nogil:
         entry.kind = shape >> 3 & 3
         entry.data = NULL
         if entry.kind == ENTRY_FOUNDING and shape & 32:
-            entry.kind = ENTRY_NORMAL   # its payload would be none
+            entry.kind = ENTRY_NORMAL   # its payload would be invalid
         if shape & 32:
             entry.data = blob_new(cursor.at, <uint32_t> min(left(cursor), <size_t> (i + 1) * 3))
         if not m.entries.push(entry):
@@ -222,7 +222,7 @@ cdef const char* take_ready(Member* m, uint64_t* accepted) noexcept nogil:
             violation = b"entries are handed to the state machine with a gap, or twice"
         m.handed = ready.committed.data[i].index
         if is_change(&ready.committed.data[i]):
-            raft_apply_conf_change(m.raft, &ready.committed.data[i], m.now_ns)   # what it cannot read fails the member
+            raft_apply_conf_change(m.raft, &ready.committed.data[i], m.now_ns)   # an unreadable change fails the member
     if ready.hard.commit > m.written:
         violation = b"more is committed than was ever written"
     accepted[0] += ready.committed.size

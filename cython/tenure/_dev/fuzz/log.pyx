@@ -176,7 +176,7 @@ cdef uint64_t last_of(const ModelGroup* group) noexcept nogil:
 
 
 cdef uint64_t term_of(const ModelGroup* group, uint64_t index) noexcept nogil:
-    """0 where the group does not know it."""
+    """Returns 0 if the group does not know it."""
     cdef uint64_t base = base_of(group)
     if base < index <= last_of(group):
         return group.entries.data[index - base - 1].term
@@ -258,7 +258,7 @@ cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* curso
     memset(&snapshot, 0, sizeof(snapshot))
     snapshot.index = max(base + (shape & 15), <uint64_t> 1)
     if shape & 0x40 and snapshot.index > 1:
-        snapshot.index -= 1     # perhaps below the one that stands
+        snapshot.index -= 1     # may be older than the current snapshot
     if group.has_snapshot and snapshot.index == base:
         snapshot.term = group.snapshot.term
     elif shape & 0x80 or term_of(group, snapshot.index) == 0:
@@ -338,7 +338,7 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
         else:
             violation = flush(h, wal)
         if violation == NULL and wal.batch.size > FILE_LIMIT_BYTES // 4:
-            violation = flush(h, wal)     # before it is larger than a file may be
+            violation = flush(h, wal)     # before it exceeds the maximum file size
     if violation == NULL and h.enough:
         violation = flush(h, wal)
     wal_close(wal)

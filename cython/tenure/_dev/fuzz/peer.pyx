@@ -133,7 +133,7 @@ cdef const char* judge_refused(const char* payload, size_t size) noexcept nogil:
     if not REFUSAL_NONE < refused.code < REFUSAL_CODES:
         return b"a refusal that does not exist"
     refused_encode(&refused, encoded)
-    # the code of a later build's reason is another one here
+    # a reason from a later build decodes to a different code here
     if memcmp(encoded + 4, payload + 4, min(size, <size_t> REFUSED_BYTES) - 4) != 0:
         return b"a decoded refusal encodes to other bytes"
     return NULL

@@ -30,7 +30,7 @@ cdef enum:
     BYTE_BY_BYTE = 512          # longer input is not fed byte by byte
     DIGITS = 20
 
-# How a stream ended and what came before, as one number each.
+# How a stream ended and what it contained, as one number each.
 cdef struct Outcome:
     RespState state
     uint64_t requests
@@ -152,7 +152,7 @@ cdef bint same(const Outcome* one, const Outcome* other) noexcept nogil:
 
 
 cdef const char* judge_again(const Vec[char]* again, uint64_t requests) noexcept nogil:
-    """What came out, sent as arrays under no limits."""
+    """Send the parsed requests again as arrays, without limits."""
     cdef RespLimits limits
     cdef Outcome once, twice
     cdef Vec[char] more

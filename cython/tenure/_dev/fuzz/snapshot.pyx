@@ -41,7 +41,7 @@ cdef struct Reading:
 
 
 cdef void read_all(SnapshotSource* source, Reading* reading, Vec[char]* again) noexcept nogil:
-    """To the end, or to the error. `again` (may be null) collects each chunk behind its size."""
+    """Read to the end or to the first error. `again` (may be null) collects each chunk, prefixed with its size."""
     cdef Vec[char] chunk
     cdef uint32_t count
     memset(&chunk, 0, sizeof(chunk))
@@ -179,7 +179,7 @@ cdef const char* judge_rewriting(
 
 
 cdef const char* judge_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
-    """The bytes as what a state machine dumped."""
+    """Treat the bytes as a state machine's dump."""
     cdef Snapshot snapshot
     cdef SnapshotName name
     cdef SnapshotSink* sink

@@ -63,7 +63,7 @@ cdef int load_all(Store* target, const char* data, size_t size, uint32_t pieces,
 
 
 cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
-    """`into` becomes what `store` is."""
+    """Make `into` a copy of `store`."""
     cdef Vec[char] out
     cdef Load* load = NULL
     cdef const char* violation

@@ -33,7 +33,7 @@ cdef struct Description:
 
 
 cdef const char* fuzz_canary(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    """Breaks its promise for one input in 2^48: an engine that does not find it is not guided by coverage."""
+    """Fails for one input in 2^48: an engine that does not find it is not guided by coverage."""
     cdef const char* word = b"canary"
     cdef size_t i
     for i in range(6):
@@ -78,7 +78,7 @@ Addresses = namedtuple("Addresses", ["run", "reseal", "bytes_per_byte", "base_by
 
 
 class InvariantViolated(AssertionError):
-    """What the code under test promises for every input did not hold for this one."""
+    """The code under test broke an invariant for this input."""
 
 
 cdef const Description* find(str name) except NULL:
@@ -91,7 +91,7 @@ NAMES = tuple([(<bytes> descriptions[place].name).decode() for place in range(CO
 
 
 def run(str name not None, bytes data not None) -> int:
-    """Give one input to a target; how many things in it were accepted.
+    """Run a target on one input. Returns how many items it accepted.
 
     Raises:
         InvariantViolated: with what did not hold.
@@ -109,7 +109,7 @@ def run(str name not None, bytes data not None) -> int:
 
 
 def reseal(str name not None, bytes data not None, uint64_t seed=1) -> bytes:
-    """Mutated bytes with their checksums made right (most of them), as the engine does before it tries them."""
+    """Repair most checksums of a mutated input, as the engine does before it runs the input."""
     cdef const Description* description = find(name)
     cdef bytearray copy = bytearray(data)
     cdef size_t size = len(copy), room = size + 64

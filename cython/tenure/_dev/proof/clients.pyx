@@ -1,7 +1,7 @@
 """Simulated clients. Each calls, waits for the answer or its timeout, pauses, and calls again.
 
 Keys come in epochs: after `epoch_operations` operations, or `epoch_unknown` writes per key with unknown outcome, all
-clients move to fresh keys, so that the checker comes to an end on each key's history however long the run is. Values
+clients move to fresh keys, so that each key's history stays short enough for the checker. Values
 written are the number of their operation, hence unique.
 
 An unanswered write may be retried on any member, in the same session, until it succeeds or the attempts run out. Then its
@@ -92,7 +92,7 @@ cdef void choose_operation(World* w, uint64_t* rng, Call* call, bint reader) noe
     call.via = VIA_LOG
     if reader or random_below(rng, 100) < w.profile.read_percent:
         call.kind = OP_GET
-        # A reader that waits for a quorum cannot watch a lease run out.
+        # A reader that waits for a quorum cannot observe a lease expiring.
         call.via = VIA_READ_INDEX
         if reader or random_below(rng, 100) < w.profile.lease_read_percent:
             call.via = VIA_LEASE
@@ -126,7 +126,7 @@ cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nog
         if not w.machines.choose(w.machines.context, call.id, call.client, &row):
             return False
         call.kind = row.kind
-        call.value = call.id    # by which the user knows what was asked, in a replay too
+        call.value = call.id    # lets the user's code identify the request, also in a replay
         call.via = VIA_LOG
         if row.kind == OP_GET:
             call.via = VIA_LEASE if random_below(rng, 100) < w.profile.lease_read_percent else VIA_READ_INDEX
@@ -210,7 +210,7 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
     cdef const Row* row
     cdef Register* hint
     if event.attempt != 0 and client.operation == event.a and event.attempt != <uint8_t>client.attempts:
-        return      # it listens to its last attempt alone (_store/deduplication.pxd)
+        return      # a client accepts only the answer to its last attempt (_store/deduplication.pxd)
     if event.status != STATUS_OK and client.operation == event.a and client.attempts > 1:
         return      # an earlier attempt may still take effect: wait, and try again
     if not operation_finish(w, at, event.a, event.status, event.b):

@@ -181,7 +181,7 @@ cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
 
 
 cdef bint take_number(const char** at, int64_t* number) noexcept nogil:
-    """A number in a reply, whatever its form; False: an error."""
+    """Parse the number in a reply of any form. Returns False for an error reply."""
     cdef char* end = NULL
     if at[0][0] == c"-":
         return False
@@ -201,7 +201,7 @@ cdef bint take_number(const char** at, int64_t* number) noexcept nogil:
 
 
 cdef bint number_of(World* w, Member* m, int64_t kind, const char* reply, int64_t* number) noexcept nogil:
-    """What the first of several replies says; those of a read must agree. `reply` ends with a zero."""
+    """Parse the first of several replies. The replies to one read must agree. `reply` is zero-terminated."""
     cdef int64_t count = 0, other = 0
     cdef const char* at = reply
     if reply[0] != c"*" or not take_number(&at, &count) or not take_number(&at, number):

@@ -1,4 +1,4 @@
-"""Deciding what goes wrong next. Faults choose the leader of the highest term more often than chance would, because that is
+"""Deciding what goes wrong next. Faults choose the leader of the highest term more often than other members, because that is
 where leases are at stake. A decision is a `Fault` with nothing left open; in a replay the recorded ones come at their times.
 
 A clock that jumps forward breaks the bound on rates that leases rest on, unless it is a leader's, or the jump stays within
@@ -177,7 +177,7 @@ cdef bint decide_change(World* w, Fault* fault, const Member* leader) noexcept n
 
 
 cdef bint decide(World* w, Fault* fault) noexcept nogil:
-    """Fill in the rest of a fault of this kind. False: not now."""
+    """Fill in the rest of a fault of this kind. Returns False if it cannot happen now."""
     cdef Member* leader = current_leader(w)
     cdef Member* m = victim(w, leader)
     fault.member = m.at

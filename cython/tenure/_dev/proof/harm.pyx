@@ -105,7 +105,7 @@ cdef void pause(World* w, Member* m, const Fault* fault) noexcept nogil:
     host_pause(w, m)
     world_schedule(w, w.now_ns + fault.value, EV_RESUME, m.at).incarnation = m.incarnation
     if fault.until_ns:
-        # what was on its way waits in the socket; what comes later is lost, until a while after the resume
+        # messages in flight wait in the socket; later ones are lost until a while after the resume
         isolation.other = -1
         isolation.direction = 0
         cut(w, &isolation)

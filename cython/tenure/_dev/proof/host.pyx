@@ -168,7 +168,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
         w.no_memory = True
         return False
     if m.at >= w.profile.members if config.found_by_all else m.wiped:
-        memset(&empty, 0, sizeof(empty))      # a newcomer is told, a founder goes by its settings
+        memset(&empty, 0, sizeof(empty))      # a newcomer is told the members; a founder reads them from its settings
         configuration = &empty
     if m.snapshot != NULL:
         memset(&snapshot, 0, sizeof(snapshot))
@@ -280,7 +280,7 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
     stale = 0
     if not guard_on(w.guards_off, GUARD_FRESH_CLOCK):
         stale = <size_t>random_below(&m.rng, <int64_t>m.deferred.size + 1)
-    while i < m.deferred.size:      # what is handled may end the process
+    while i < m.deferred.size:      # handling an input may end the process
         m.stale_reading = i < stale
         event = m.deferred.data[i]
         m.deferred.data[i].message = NULL

@@ -1,7 +1,7 @@
 """What an operator does to the membership: adds spare processes as learners or voters, promotes, demotes, removes, alone or
 several at once by a joint configuration, left automatically or by another order. Voters are never fewer than the profile says.
 
-A process that was removed goes on, as a removed member's may; it may be added again, with the log that it has.
+A removed process keeps running, as a real one may. It may be added again, with the log that it has.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t, uint8_t
@@ -46,7 +46,7 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
     if learns and draw == 0:
         return packed(CHANGE_REMOVE, id)
     if w.profile.founding and (w.members[id - 1].wiped or not learns):
-        return 0 if w.members[id - 1].wiped else packed(CHANGE_ADD_LEARNER, id)     # an id is not used again; learn first
+        return 0 if w.members[id - 1].wiped else packed(CHANGE_ADD_LEARNER, id)     # no id is reused; join as a learner
     if learns or draw < 2:
         voters[0] += 1
         return packed(CHANGE_ADD_VOTER, id)
@@ -97,7 +97,7 @@ cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noe
     if leader == NULL or leader.raft.configuration_index < w.max_changed:
         return False
     if leader.raft.pending_change_index > leader.raft.log.applied:
-        return False    # a change on its way may need this very member
+        return False    # a pending change may need this member
     c = &leader.raft.configuration
     if c.outgoing_count or c.voters_count < 3 or one_is_lost(w, c):
         return False

@@ -37,7 +37,7 @@ cdef inline uint8_t smaller(uint8_t a, uint8_t b) noexcept nogil:
 
 
 cdef State* successor(Steps* steps, const State* s, Kind kind, int a=0, int b=0, int c=0, int d=0) noexcept nogil:
-    """One more successor, as yet equal to `s`. NULL without memory, which `model_successors` says in the end."""
+    """Add a successor that starts as a copy of `s`. Returns NULL without memory; `model_successors` reports that."""
     cdef Step* step
     if not steps.found.reserve(steps.found.size + 1):
         steps.no_memory = True
@@ -60,12 +60,12 @@ cdef inline int promise_length(const World* w) noexcept nogil:
 
 
 cdef inline int lease_length(const World* w) noexcept nogil:
-    """What of a promise the leader may count on: its clock may be slow, the peer's fast (rule 5)."""
+    """The part of a promise that the leader may rely on: its clock may be slow and the peer's fast (rule 5)."""
     return promise_length(w) if without(w, GAP_H10) else w.steps * SLOW
 
 
 cdef LogEntry configuration(const State* s, const Member* m) noexcept nogil:
-    """The applied one: the latest change among what this member has applied."""
+    """The applied configuration: the latest change that this member has applied."""
     cdef int index = m.applied
     while index > 0:
         if is_change(m.log[index - 1]):
@@ -108,7 +108,7 @@ cdef Member* leader_of(State* s, int i, int term) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ the lease
 
 cdef void withdraw(Member* m) noexcept nogil:
-    """The word's next generation, without an expiry (rule 8)."""
+    """Start the lease word's next generation, without an expiry (rule 8)."""
     m.word = 0
     m.late_current = False
 
@@ -132,7 +132,7 @@ cdef int reached(const World* w, const Member* m, int self, unsigned int voters)
 
 
 cdef int derived_lease(const World* w, const State* s, int i) noexcept nogil:
-    """Rule 5: what the word may be extended to now, 0 for not at all."""
+    """Rule 5: the expiry to which the lease may be extended now, or 0 if it may not."""
     cdef const Member* m = &s.members[i]
     cdef LogEntry c
     cdef int until
@@ -150,7 +150,7 @@ cdef int derived_lease(const World* w, const State* s, int i) noexcept nogil:
 
 
 cdef void extend(const World* w, State* s, int i) noexcept nogil:
-    """As soon as it may: a word extended later is valid less long."""
+    """Extend the lease as early as possible: a later extension is valid for less time."""
     cdef Member* m = &s.members[i]
     cdef int until = derived_lease(w, s, i)
     if until > m.word:
@@ -199,7 +199,7 @@ cdef bint may_campaign(const World* w, const State* s, int i, int release_term) 
     cdef const Member* m = &s.members[i]
     if m.term >= w.max_term or not is_voter(configuration(s, m), i):
         return False
-    # Whose votes would count? A committed change that is not applied makes that unknown (H17).
+    # With a committed change that is not applied, the member does not know which votes count (H17).
     if has_change_after(m, m.applied, m.commit) and not without(w, GAP_H17_CAMPAIGN):
         return False
     return not promise_forbids(w, m, i, m.term + 1, release_term)
@@ -396,7 +396,7 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
 
 
 cdef void accept_entries(const World* w, State* n, const Broadcast* b, int i, int count) noexcept nogil:
-    """Raft's rule: what agrees stays, also beyond `count`; from the first entry that does not, the leader's take its place."""
+    """Raft's rule: matching entries stay, also beyond `count`. From the first conflict on, the leader's replace them."""
     cdef Member* m = &n.members[i]
     cdef int agreed = 0, j
     cdef bint written
@@ -752,7 +752,7 @@ cdef void answer(State* n, int index) noexcept nogil:
 # --------------------------------------------------------------------------------------------------- the whole and the end
 
 cdef void settle(const World* w, State* s) noexcept nogil:
-    """Leaders extend their words, and what can no longer matter is forgotten, so that equal futures are equal states."""
+    """Leaders extend their leases, and irrelevant state is dropped, so that states with equal futures are equal."""
     cdef Member* m
     cdef Broadcast* b
     cdef int i, t
@@ -841,7 +841,7 @@ cdef bint has_valid_lease(const World* w, const State* s) noexcept nogil:
 
 
 cdef Invariant model_violation(const World* w, const State* s) noexcept nogil:
-    """The first of the invariants under judgement that does not hold here."""
+    """The first checked invariant that does not hold in this state."""
     cdef const Member* m
     cdef int i, j, holders = 0
     cdef unsigned int broken = s.diverged << DIVERGENCE | s.stale << STALE_READ

@@ -53,9 +53,9 @@ cdef enum:
 cdef size_t MAX_RECORDS = 4294967280
 
 cdef struct Order:
-    int at[MODEL_MEMBERS]           # the member that comes at a place
-    int place[MODEL_MEMBERS]        # the place of a member
-    uint8_t mask[16]                # a set of members, by places
+    int at[MODEL_MEMBERS]           # the member at each position
+    int place[MODEL_MEMBERS]        # the position of each member
+    uint8_t mask[16]                # a set of members, by position
 
 
 # ------------------------------------------------------------------------------------------------------- packed states
@@ -234,7 +234,7 @@ cdef dict snapshot(const World* w, const State* s):
 # ----------------------------------------------------------------------------------------------------------- the search
 
 cdef int fill_orders(int members, Order* orders) noexcept nogil:
-    """All orders of the members, that of their numbers first; how many there are."""
+    """List all permutations of the members, the identity first. Returns their number."""
     cdef int total = 1, count = 0, code, rest, i, set_
     cdef unsigned int seen
     cdef Order o
@@ -358,7 +358,7 @@ cdef class Search:
         self.depth = 0
 
     cdef size_t canonical(self, const State* s, uint8_t* best) noexcept nogil:
-        """The least packed form of `s` under any names; its size."""
+        """Pack `s` in its least form over all renamings of the members. Returns the size."""
         cdef uint64_t keys[MODEL_MEMBERS]
         cdef uint8_t packed[MAX_PACKED]
         cdef size_t size = 0
@@ -402,7 +402,7 @@ cdef class Search:
         return print_ if print_ != 0 else 1
 
     cdef bint note(self, const State* s, uint64_t print_, size_t parent) noexcept nogil:
-        """Remember `s`; whether it is new."""
+        """Remember `s`. Returns whether it is new."""
         cdef uint8_t* packed
         cdef size_t at = print_ & self.slots_mask, size
         while self.slots[at] != 0:
@@ -437,7 +437,7 @@ cdef class Search:
         self.depth += 1
 
     cdef void expand(self) noexcept nogil:
-        """All successors of the next state of this level. That it is packed, unpacked and named right is checked as it goes."""
+        """Generate all successors of this level's next state. Also checks packing, unpacking and renaming."""
         cdef uint8_t packed[MAX_PACKED]
         cdef State s
         cdef size_t size, i
@@ -497,7 +497,7 @@ cdef class Search:
 
     @property
     def states(self):
-        """How many different ones were found."""
+        """The number of distinct states found."""
         return self.prints.size
 
     @property
@@ -518,7 +518,7 @@ cdef class Search:
         return self.prints.size * float(self.prints.size) / 2.0**65
 
     def trace(self):
-        """The way to the violation: (action, its numbers, the state after it), from the initial state on."""
+        """The path to the violation: (action, its numbers, the state after it), from the initial state on."""
         cdef State s, start
         cdef size_t at = self.prints.size - 1, i
         cdef uint64_t wanted
@@ -536,7 +536,7 @@ cdef class Search:
             if not model_successors(&self.w, &s, &self.steps):
                 raise MemoryError("no memory for the states of the model")
             for i in range(self.steps.found.size):
-                # Names may have been exchanged on the way; the rules do not care, so some successor has this fingerprint.
+                # Members may have been renamed along the path. The rules are symmetric, so some successor has this fingerprint.
                 if self.print_of(&self.steps.found.data[i].state) == wanted:
                     break
             else:

@@ -180,7 +180,7 @@ cdef void monitor_new_leader(World* w, Member* m) noexcept nogil:
         violate(w, VIOLATION_ELECTION_SAFETY, m, w.leaders.data[r.term], r.term, 0)
     w.leaders.data[r.term] = m.id
     end_transfers(w, m)
-    # A leader of a stale term may come late: it owes only what was committed in terms below its own.
+    # A leader of a stale term may be elected late. It needs only the entries committed in earlier terms.
     while last > 0 and w.committed.data[last - 1].leader_term >= r.term:
         last -= 1
     if last > r.log.offset:

@@ -1,9 +1,9 @@
 """The simulated network. Each message's fate is drawn when it is sent, and random delays reorder messages. A held message
 arrives seconds later. A blocked direction loses everything sent into it.
 
-A message's random draws depend on its link and its number there alone. In a replay only what was recorded befalls
-messages: the first of the recorded type that leaves on the recorded link at the recorded time or later, so that it is the
-same one even when other messages are left out.
+A message's random draws depend on its link and its number there alone. A replay applies only the recorded fates. Each hits the
+first message of the recorded type that leaves on the recorded link at the recorded time or later, so that it is the same one
+even when other messages are left out.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

@@ -37,9 +37,9 @@ cdef enum:
     PATIENCE_MS = 300
     MOST_HELD_NS = 20000000
     MOST_AT_ONCE = 64           # records that a watcher reads in a step
-    BANK = 2                    # its database
+    BANK = 2                    # the bank's database
     ACCOUNTS = 6
-    BALANCE = 1000              # of each in the beginning
+    BALANCE = 1000              # initial balance of each account
     NOBODY = -1                 # instead of a holder's number: the request is a teller's
 
 cdef int64_t ABSENT = INT64_MIN
@@ -98,7 +98,7 @@ cdef void answered(
 
 
 cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns) noexcept nogil:
-    """Takes the request over; null: there was no memory for it."""
+    """Takes ownership of the request. Null means that there was no memory for it."""
     cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
     cdef Caller caller
     if a == NULL or request == NULL:
@@ -182,7 +182,7 @@ cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
             break
         mine.at = record.next
         if record.behind <= mine.version:
-            continue                    # told at another member
+            continue                    # already seen at another member
         if record.before != mine.version and (mine.follows or record.before < mine.version):
             violate(w, VIOLATION_WATCHER, m, 0, record.before, mine.version)
         mine.follows = True             # what was not known here any more was left out by name
@@ -205,7 +205,7 @@ cdef Key account(int32_t number, char* name) noexcept nogil:
 
 
 cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcept nogil:
-    """A transaction over what this state says. Null without memory."""
+    """Build a transaction from this state. Returns null without memory."""
     cdef int32_t both[2]            # from, to
     cdef int64_t amount = 1 + random_below(&w.observers_random, 100), balance
     cdef Vec[char] out
@@ -234,7 +234,7 @@ cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcep
             put_bytes(&out, account(both[i], name))
             put_number(&out, 1)
             put_bytes(&out, value)
-            put_number(&out, 0)     # for ever
+            put_number(&out, 0)     # no TTL
         request = blob_new(out.data, <uint32_t>out.size)
     out.release()
     return request

@@ -402,7 +402,7 @@ cdef class Simulator:
         return answer
 
     def fingerprint(self) -> int:
-        """Of the run so far: equal for equal seeds, profiles and guards."""
+        """A fingerprint of the run so far. It is equal for equal seeds, profiles and guards."""
         cdef uint64_t mixed = self.world.seed ^ <uint64_t>self.world.now_ns ^ <uint64_t>self.world.counters[<int>COUNT_MESSAGES]
         if self.world.committed.size:
             mixed ^= self.world.committed.data[self.world.committed.size - 1].checksum

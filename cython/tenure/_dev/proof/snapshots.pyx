@@ -170,7 +170,7 @@ cdef void snapshots_came(World* w, Member* m, const Message* message) noexcept n
 
 
 cdef StoredSnapshot* snapshots_adopt(World* w, Member* m, const Snapshot* snapshot) noexcept nogil:
-    """The state machine becomes what the snapshot holds; what was committed and is not applied yet is part of it."""
+    """Load the snapshot into the state machine. It includes the committed entries that were not applied yet."""
     cdef StoredSnapshot* stored = find(w, snapshot.index)
     if stored == NULL or stored.term != snapshot.term:
         violate(w, VIOLATION_LOG_ORDER, m, 0, snapshot.index, snapshot.term)

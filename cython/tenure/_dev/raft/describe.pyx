@@ -141,7 +141,7 @@ cdef bytes payload(const Entry* entry):
 
 
 cdef str describe_change(const ConfChange* change):
-    """A word a change; its context, if it has one, in brackets."""
+    """One word for each change, with its context in brackets if it has one."""
     cdef const MemberChange* each
     cdef int32_t i
     words = []

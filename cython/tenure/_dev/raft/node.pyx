@@ -647,7 +647,7 @@ cdef class RawNode:
 
     @property
     def word(self):
-        """(term, index) of the last entry that it acknowledged, while its log ends before it; None when it does not."""
+        """(term, index) of the last entry that this member acknowledged, if its log has lost that entry; otherwise None."""
         return (self.raft.word_term, self.raft.word_index) if raft_is_behind(self.raft) else None
 
     @property
@@ -656,11 +656,11 @@ cdef class RawNode:
         return ids_of(ids, raft_missing_founders(self.raft, ids))
 
     def refusal(self, uint64_t id) -> str:
-        """Why that peer refused when it answered last; empty when it did not."""
+        """The reason for that peer's last refusal; empty if its last answer was not a refusal."""
         return REFUSAL_NAMES[raft_refusal(self.raft, id)]
 
     def word_of(self, uint64_t id):
-        """(term, index) of the last entry that a peer is remembered to have acknowledged; None: nothing."""
+        """(term, index) of the last entry that this peer is known to have acknowledged, or None."""
         cdef uint64_t term = 0, index = 0
         return (term, index) if raft_acknowledged_by(self.raft, id, &term, &index) else None
 
