@@ -56,7 +56,7 @@ def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -
 
 @contextlib.contextmanager
 def other_process(directory: Path, *, reads: bool = False, **arguments: Any) -> Iterator[int]:
-    """The id of a process that has opened the shared store."""
+    """Open the shared store in a new process and return its id."""
     ours, theirs = multiprocessing.Pipe()
     process = multiprocessing.get_context("spawn").Process(target=serve, args=(directory, theirs, reads, arguments))
     process.start()
@@ -86,7 +86,7 @@ def compare(name: str, attached: Callable[[], object], own: Callable[[], object]
 
 
 def pause_s(store: Any, pid: int) -> float:
-    """From killing a process until a write and a read have succeeded."""
+    """Measure the time from killing a process until a write and a read have succeeded."""
     begin = time.monotonic()
     os.kill(pid, signal.SIGKILL)
     os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)

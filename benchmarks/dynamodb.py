@@ -3,8 +3,8 @@ the same requests in turn.
 
     python benchmarks/dynamodb.py [--seconds 3] [--rounds 3] [--items 10000] [--json FILE]
 
-The load is `wrk` with 50 connections. `npm` and `pip` put the two emulators into `build/peers` the first time; what
-cannot be had is left out. Members write every change to the disks of a majority before they answer.
+The load is `wrk` with 50 connections. `npm` and `pip` put the two emulators into `build/peers` the first time; one that
+cannot be installed is left out. Members write every change to the disks of a majority before they answer.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Peer(NamedTuple):
 
 
 class Figure(NamedTuple):
-    """What wrk says of one round."""
+    """The results of one round of wrk."""
 
     rate: float
     p50_ms: float
@@ -115,7 +115,7 @@ def call(port: int, operation: str, **members: Any) -> Any:
 
 @contextlib.contextmanager
 def running(command: list[str], port: int, **environment: str) -> Iterator[None]:
-    """A server, from when it answers."""
+    """Run a server, and wait until it answers."""
     process = subprocess.Popen(
         command, env=os.environ | environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
@@ -207,7 +207,7 @@ def leader(admins: dict[int, int]) -> int:
 
 
 def fill(port: int, items: int) -> None:
-    """The table that is asked for."""
+    """Create the table that the requests use."""
     call(port, "CreateTable", **TABLE)
     for first in range(0, items, 25):
         batch = [{"PutRequest": {"Item": item(number)}} for number in range(first, min(first + 25, items))]

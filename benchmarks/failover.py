@@ -69,7 +69,7 @@ class Trial:
         self.panel.close()
 
     def leader(self) -> Member:
-        """The leader of a whole cluster, at a moment that chance chooses."""
+        """Wait until the cluster is whole, then return its leader at a random moment."""
         self.panel.await_whole()
         time.sleep(self.random.uniform(0.2, 0.4))
         return self.cluster.members[self.panel.await_whole()]
@@ -98,7 +98,7 @@ class Trial:
             "old": old.id,
             "new": new,
             "term": term,
-            # a thread of Python's notes that, when it gets its turn
+            # a Python thread records the election, possibly late
             "elected_ms": (min(elected_ns, write_ns, read_ns) - at_ns) / 1e6,
             "write_ms": (write_ns - at_ns) / 1e6,
             "lease_read_ms": (read_ns - at_ns) / 1e6,

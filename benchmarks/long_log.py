@@ -4,8 +4,8 @@ With the default of a snapshot every 10 000 entries that would be 10^8 entries: 
 two parts, each over three `tenure serve` processes on this machine, with real syncs:
 
 - *the log*: a snapshot every 500 entries and segments of 4 MiB, until every member has taken 10 000 snapshots (of five
-  million entries or more). What may not grow: memory, descriptors, threads, room on the disk, segments, snapshot files,
-  entries in memory. They are sampled all the time; the last third may not be above the second (`growth`).
+  million entries or more). These must not grow: memory, descriptors, threads, room on the disk, segments, snapshot
+  files, entries in memory. They are sampled all the time; the last third may not be above the second (`growth`).
   `--every 10000 --minutes 90` is the real thing.
 - *the laggard*: the default settings. The store is filled, a follower is killed, and writes go on until the leader no
   longer has what it lacks; then it is started again, and catches up by a snapshot while writes and lease reads go on.
@@ -49,16 +49,16 @@ SLACK = {
 # grows in every part of the run. That is checked in the last two thirds.
 PARTS = 5
 CREEP_KIB = 64
-# What no sample may exceed, for it follows from the rules: two snapshot files, one that is being written and one that
-# is about to go; the segment that is written and those that the older snapshot still needs; entries kept for a member
-# that lags, and those that come while a snapshot is written.
+# Limits that follow from the design, so no sample may exceed them. Snapshot files: two, plus one being written and one
+# about to be deleted. Segments: the current one and those that the older snapshot needs. Entries: those kept for a
+# lagging member and those that arrive while a snapshot is written.
 BOUNDS = {"snapshots": 4, "segments": 12, "entries": 150_000}
 LIMIT_S = 60.0
 
 
 @dataclass
 class Plan:
-    """How much."""
+    """The sizes and limits of a run."""
 
     snapshots: int = 10_000
     snapshot_every: int = 500
@@ -74,7 +74,7 @@ class Plan:
 
 
 def measure(member: Member, folder: Path) -> dict[str, int]:
-    """One member from outside, and what it says of its log."""
+    """Sample one member: its resources, measured from outside, and its log statistics."""
     assert member.process is not None
     place = Path(f"/proc/{member.process.pid}")
     fields = dict(line.split(":", 1) for line in (place / "status").read_text().splitlines())
@@ -99,7 +99,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
 
 
 def growth(samples: list[dict[str, Any]]) -> list[str]:
-    """What grew, or was too much at any time, in words."""
+    """Describe each figure that grew or exceeded its limit."""
     third = len(samples) // 3
     if third < PARTS:
         return ["too short a run to tell"]
@@ -127,7 +127,7 @@ def slope(samples: list[dict[str, Any]], id: int) -> float:
 
 
 def long_log(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
-    """The first part."""
+    """Run the first part: the long log."""
     samples: list[dict[str, Any]] = []
     config = {"snapshot_every": plan.snapshot_every, "segment_bytes": plan.segment_bytes}
     with DemoCluster(directory, rate=None, config=config) as cluster, contextlib.ExitStack() as stack:
@@ -167,7 +167,7 @@ def long_log(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
 
 
 def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
-    """The second part."""
+    """Run the second part: a lagging member catches up."""
     config = {} if plan.laggard_every is None else {"snapshot_every": plan.laggard_every}
     with DemoCluster(directory, rate=None, config=config) as cluster, contextlib.ExitStack() as stack:
         cluster.start()
@@ -191,7 +191,7 @@ def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
         instants = {"before": [now_ns()]}
         time.sleep(plan.window_s)
         instants["before"].append(now_ns())
-        cluster.start([late.id])  # returns once it listens: what it does before that is no matter of the leader's
+        cluster.start([late.id])  # returns once it listens: its start-up does not affect the leader
         instants["catching up"] = [instants["before"][1]]
         goal = late_index(leader)
         report = await_applied(late, goal)
@@ -230,7 +230,7 @@ def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
 
 
 def fill(plan: Plan, leader: Member, enough: Any) -> None:
-    """Write at the leader until that is enough."""
+    """Write to the leader until `enough` returns true."""
     bulk = Bulk("fill", leader.redis, keys=plan.laggard_keys, size=plan.laggard_value_bytes)
     bulk.start()
     end = time.monotonic() + plan.limit_s

@@ -43,11 +43,11 @@ class Served:
         return self.ended_ns[position] if position < len(self.ended_ns) else None
 
     def between(self, from_ns: int, to_ns: int) -> list[int]:
-        """The instants of answers within."""
+        """The times of the answers in this interval."""
         return self.ended_ns[bisect_left(self.ended_ns, from_ns) : bisect_left(self.ended_ns, to_ns)]
 
     def durations_ns(self, from_ns: int, to_ns: int) -> list[int]:
-        """What the calls took that were answered within."""
+        """The latencies of the calls answered in this interval."""
         first, last = bisect_left(self.ended_ns, from_ns), bisect_left(self.ended_ns, to_ns)
         return [self.ended_ns[i] - self.began_ns[i] for i in range(first, last)]
 
@@ -102,7 +102,7 @@ class Observer:
         raise NotImplementedError
 
     def connected(self, connection: RedisConnection) -> None:
-        """A connection is new."""
+        """Called for each new connection."""
 
     def ask(self, connection: RedisConnection) -> None:
         raise NotImplementedError
@@ -230,7 +230,7 @@ class Panel:
         self._connections: dict[int, RedisConnection] = {}
 
     def look(self, id: int) -> dict[str, str] | None:
-        """INFO's words on replication; None: the member does not answer."""
+        """The replication section of INFO, or None if the member does not answer."""
         try:
             connection = self._connections.get(id)
             if connection is None:

@@ -35,7 +35,7 @@ def free_port() -> int:
 
 
 def member(arguments: dict) -> None:
-    """One member as a process of its own: prints its Redis port, then whatever is asked of it."""
+    """One member as a process of its own: prints its Redis port, then answers queries."""
     from tenure.config import Config
     from tenure.coordinator import KeyValueMachine
     from tenure.engine import NativeEngine

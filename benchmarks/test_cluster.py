@@ -1,8 +1,8 @@
 """A live cluster under pytest-benchmark, compared with the skeleton.
 
 Run `pytest benchmarks/test_cluster.py --benchmark-group-by=group`. The leader is a member in this process, its
-followers are processes of their own. `tenure bench` measures the same in interleaved rounds and judges it; this is for
-looking at one thing closely, comparing runs and profiling.
+followers are processes of their own. `tenure bench` measures the same in interleaved rounds and judges it; this file is
+for studying one operation, comparing runs and profiling.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Certificates for tests, made by the `openssl` command as an operator would."""
+"""Certificates for tests, made with the `openssl` command as an operator would make them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Certificate:
 
 
 class Authority:
-    """An authority in a directory of its own."""
+    """A certificate authority in its own directory."""
 
     def __init__(self, directory: Path, name: str = "authority") -> None:
         if shutil.which("openssl") is None:

@@ -1,7 +1,7 @@
-"""Modules that import each other in a circle, compiled ones (`cimport`, a `.pxd` of their own) and Python ones.
+"""Finds import cycles among compiled modules (`cimport`, their own `.pxd`) and Python modules.
 
-`make lint` runs it. Every import counts, also one within a function or for annotations alone: a reader of one module
-of a circle has to know them all.
+`make lint` runs it. Every import counts, also one inside a function or only for annotations. To understand one module
+of a cycle, a reader has to know them all.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ def python_imports(path: Path) -> Iterator[str]:
 
 
 def module_of(name: str, modules: Iterable[str]) -> str | None:
-    """The module that `name` is, or that defines it."""
+    """The module that is named `name` or that defines it."""
     return next((module for module in (name, name.rpartition(".")[0]) if module in modules), None)
 
 
 def uses(sources: Path = SOURCES, packages: Path = PACKAGES) -> dict[str, set[str]]:
-    """By module, the modules that it imports."""
+    """Maps each module to the modules that it imports."""
     names: dict[str, set[str]] = {}
     for path in sources.rglob("*.p[yx][xd]"):
         names.setdefault(module_name(path, sources), set()).update(imported_names(path))
@@ -47,7 +47,7 @@ def uses(sources: Path = SOURCES, packages: Path = PACKAGES) -> dict[str, set[st
 
 
 def reached(start: str, graph: Mapping[str, set[str]]) -> set[str]:
-    """Every module that `start` imports, itself or through others."""
+    """Every module that `start` imports, directly or indirectly."""
     found: set[str] = set()
     waiting = [start]
     while waiting:
@@ -58,7 +58,7 @@ def reached(start: str, graph: Mapping[str, set[str]]) -> set[str]:
 
 
 def circles(graph: Mapping[str, set[str]]) -> set[frozenset[str]]:
-    """The largest sets of modules of which each reaches all others."""
+    """The strongly connected components: the largest sets in which each module reaches all others."""
     reach = {module: reached(module, graph) for module in graph}
     return {
         frozenset(other for other in reach[module] if module in reach[other])

@@ -1,7 +1,7 @@
-"""What the compiled core is made of, read from its sources: modules, what each depends on, and which cimports which.
+"""Reads the sources of the compiled core to find its modules and their dependencies.
 
-Used by `conftest.py` (is a module older than a source it was made from?) and by the import contract. It reads text
-with a few patterns, so it sees every `cimport` and every quoted include of ours, wherever they are.
+`conftest.py` uses it to find modules that are older than their sources. The import contract uses it too. It matches
+text with a few patterns, so it sees every `cimport` and every quoted include of ours, wherever they are.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def compiled_modules() -> dict[str, Path]:
 def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str]:
     """Dotted names of ours that a source imports or cimports; `from a import b` gives `a.b`.
 
-    `when_compiled`: only what it cimports, since the rest is looked for when it runs.
+    `when_compiled`: only cimports, since other imports are resolved at run time.
     """
     text = source.read_text()
     for package, compiled, names in FROM_IMPORT.findall(text):
@@ -70,7 +70,7 @@ def dependencies(source: Path) -> set[Path]:
         waiting.extend(SOURCES / name for name in INCLUDE.findall(path.read_text()))
         if path.suffix != ".hpp":
             for name in imported_names(path, when_compiled=True):
-                # The proof build cimports copies that live outside `cython/`; what they are made from does.
+                # The proof build cimports generated copies outside `cython/`. Their originals are inside it.
                 name = name.replace("tenure._dev.proof.raft", "tenure._raft")
                 parts = name.replace("tenure._dev.proof.evaluator", "tenure._host.evaluator").split(".")
                 waiting.extend(
@@ -90,7 +90,7 @@ def built_module(name: str, package_folder: Path) -> Path | None:
 
 
 def trouble_with(name: str, source: Path, package_folder: Path) -> str | None:
-    """Why the module `name` may not be tested as it is: it is missing, or older than something it is made from."""
+    """Why the module `name` must be rebuilt before it is tested: it is missing, or older than one of its sources."""
     built = built_module(name, package_folder)
     if built is None:
         return f"{name} is not built for this interpreter"
@@ -102,9 +102,9 @@ def trouble_with(name: str, source: Path, package_folder: Path) -> str | None:
 
 
 def has_stub(name: str) -> bool:
-    """Whether the module has something for Python, told by its stub."""
+    """Whether the module exposes anything to Python, judging by its stub."""
     return PACKAGES.joinpath(*name.split(".")).with_suffix(".pyi").exists()
 
 
 if __name__ == "__main__":
-    print(*filter(has_stub, compiled_modules()))  # for `make lint`, which holds them against their stubs
+    print(*filter(has_stub, compiled_modules()))  # for `make lint`, which compares them with their stubs

@@ -1,8 +1,7 @@
 """Guards and fixtures for every test.
 
-The first guard keeps a result from being about old code: a run stops when a compiled module is missing or older than
-one of its sources. A run of the whole suite looks at every module first; a run of chosen tests looks at each as it is
-imported.
+A run stops when a compiled module is missing or older than one of its sources, so that no result is about old code. A
+run of the whole suite checks every module first. A run of chosen tests checks each module when it is imported.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ import turns
 from compiled_sources import ROOT, compiled_modules, trouble_with
 from turns import needs_the_wheel, one_at_a_time, shared_folder
 
-# How long one example takes says something of the machine, and of an instrumented build, not of what is tested.
+# No deadline: the time of one example depends on the machine and on instrumentation, not on the code under test.
 hypothesis.settings.register_profile("tenure", deadline=None)
 hypothesis.settings.load_profile("tenure")
 
@@ -42,7 +41,7 @@ def package_folder() -> Path:
 
 
 class FreshModulesOnly(importlib.abc.MetaPathFinder):
-    """Stops the run at the import of a compiled module that does not stand for its sources."""
+    """Stops the run when it imports a compiled module that is missing or older than its sources."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -63,7 +62,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # A run that a shell began in the background ignores Ctrl-C, and so would the processes of tests that send it.
+    # A background run ignores SIGINT. Child processes would inherit that, and the Ctrl-C tests would fail.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     config.pluginmanager.register(turns, "turns")
@@ -83,7 +82,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The first test that asks for the wheel waits for a whole build, whatever the limit of an ordinary test."""
+    """Extend the time limit of tests that need the wheel, since the first one waits for a whole build."""
     for item in items:
         if needs_the_wheel(item) and item.get_closest_marker("timeout") is None:
             item.add_marker(pytest.mark.timeout(900))
@@ -114,7 +113,7 @@ def distributions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
 
 @pytest.fixture(scope="session")
 def installed_python(distributions: tuple[Path, Path], tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The interpreter of a fresh environment in which nothing but the wheel is installed."""
+    """The interpreter of a fresh environment that has only the wheel installed."""
     folder = tmp_path_factory.mktemp("installed") / "venv"
     subprocess.run([sys.executable, "-m", "venv", str(folder)], check=True, capture_output=True)
     python = folder / "bin" / "python"

@@ -26,11 +26,11 @@ THINGS = {
 }
 
 
-ID = re.compile(rb"(date|x-amzn-requestid): [\w ,:]+\r\n")  # and the second in which it was answered
+ID = re.compile(rb"(date|x-amzn-requestid): [\w ,:]+\r\n")  # and the date, which also varies
 
 
 class Wire:
-    """A transport that keeps what is written."""
+    """A transport that records what is written to it."""
 
     def __init__(self) -> None:
         self.written = b""
@@ -48,7 +48,7 @@ class Wire:
 
 
 class LeavesAll:
-    """Instead of the short way: every request goes the general one."""
+    """Replaces the compiled fast path, so that every request takes the general path."""
 
     def answer(self, data: bytes) -> None:
         pass
@@ -66,7 +66,7 @@ class Refusal(Exception):
 
 
 class Database:
-    """`db("GetItem", TableName="things", Key={...})`; every call is done when it returns."""
+    """`db("GetItem", TableName="things", Key={...})` runs one operation to completion."""
 
     def __init__(self, space=None) -> None:
         self.loop = asyncio.new_event_loop()
@@ -93,7 +93,7 @@ class Database:
         return self.loop.run_until_complete(work)
 
     def both_ways(self, front, data: bytes) -> tuple[bytes | None, bytes]:
-        """What the compiled short way of a `Front` says to a request, and what the general way writes; no ids."""
+        """The answers of a `Front`'s compiled fast path and of its general path, without request ids."""
 
         async def ask():
             short = front.point_reads.answer(data)
@@ -109,11 +109,11 @@ class Database:
         return short and ID.sub(rb"\1\r\n", short), ID.sub(rb"\1\r\n", general)
 
     def kept_keys(self) -> list[bytes]:
-        """Everything that the adapter keeps; the store's own begins with a zero."""
+        """All keys that the adapter stores. The store's internal keys begin with a zero byte and are left out."""
         return self.run(self.space.read(lambda reader: [key for key, _ in reader.items(b"\x01")]))
 
     def table(self, name="things", *, sort=None, kinds=None, **more):
-        """A table whose keys are p and perhaps s, texts unless `kinds` says otherwise."""
+        """Create a table with the key p and optionally s. Keys are strings unless `kinds` says otherwise."""
         kinds = kinds or {}
         names = ["p"] if sort is None else ["p", "s"]
         keys = zip(names, ["HASH", "RANGE"], strict=False)
@@ -128,7 +128,7 @@ class Database:
         )
 
     def put(self, table="things", **item):
-        """An item of texts (str), numbers (int) and values as they travel (dict)."""
+        """An item of strings (str), numbers (int) and values in wire format (dict)."""
         return self("PutItem", TableName=table, Item=values(item))
 
     def get(self, table="things", **key):
@@ -153,7 +153,7 @@ def values(item):
 
 @contextmanager
 def refused(name: str, message: str = ""):
-    """AWS's exception of this name, with these words in its message."""
+    """Expect the AWS exception of this name, with this text in its message."""
     with pytest.raises(Refusal) as caught:
         yield caught
     assert caught.value.name == name, caught.value

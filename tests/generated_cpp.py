@@ -1,6 +1,6 @@
 """Reads the generated C++ of a compiled module and tells which Python API a function calls.
 
-"Runs without the GIL" and "builds nothing but its result" are promises about generated code, so tests look there:
+"Runs without the GIL" and "builds nothing but its result" are promises about generated code, so tests check that code:
 
     body = function_body(generated_file("tenure._core.fence"), "try_lease_read")
     assert python_calls(body) <= {"__Pyx_PyLong_From_int64_t"}

@@ -1,9 +1,9 @@
-"""No file of tests leaves a process running: the last test of the file fails, and the process is ended.
+"""Fails the last test of a file that leaves a process running, and ends that process.
 
-What is left takes time from the tests behind it, may hold a port that they want, and keeps a run from ending. Servers
-that a whole run shares are meant to stay.
+A leftover process slows later tests, may hold a port that they need, and keeps the run from ending. Servers that the
+whole run shares may stay.
 
-A plugin of pytest; `conftest.py` registers it.
+This is a pytest plugin; `conftest.py` registers it.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 SHARED = ("redis-server", "multiprocessing.resource_tracker")
-GRACE_S = 5.0  # to end by itself
+GRACE_S = 5.0  # time for a process to exit by itself
 
 
 def children() -> dict[int, str]:
-    """The command lines of this process's running children; one that has ended has none."""
+    """The command lines of this process's running children. A child that has exited has none."""
     found = {}
     for listing in Path("/proc/self/task").glob("*/children"):
         with contextlib.suppress(OSError):

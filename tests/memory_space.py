@@ -1,7 +1,7 @@
-"""A `Space` in memory for tests: ordered, and with conflicts as a replicated one has them.
+"""An ordered in-memory `Space` for tests, which has conflicts like a replicated one.
 
-A write runs at one instant, lets others run, and is committed only if nothing that it has read has changed; else it
-runs again.
+A write runs on a snapshot and then lets other tasks run. It commits only if nothing that it read has changed. Otherwise
+it runs again.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class MemoryReader:
 
 
 class MemoryWriter:
-    """Reads are remembered, writes are kept apart until the commit."""
+    """Records reads, and buffers writes until the commit."""
 
     def __init__(self, state: SortedDict) -> None:
         self.state = state
@@ -41,7 +41,7 @@ class MemoryWriter:
         return self.state.get(key)
 
     def items(self, first=b"", end=None, *, backwards=False):
-        # Grows with what is handed out, so that a reader of one item does not conflict with changes behind it.
+        # The range grows as items are returned, so a reader of one item does not conflict with changes to later keys.
         seen = [first, first] if not backwards else [end, end]
         self.ranges_read.append(seen)
         own = sorted((key for key in self.written if key >= first and (end is None or key < end)), reverse=backwards)

@@ -1,8 +1,7 @@
-"""Tests with names of their own: a hosts file that only they read, and may change, by Debian's libnss-wrapper.
+"""Gives a test its own host names, through a private hosts file and Debian's libnss-wrapper.
 
-The library has to be loaded before the process starts. So a test that is marked by `own_names` runs in a process of its
-own, made of the same file by pytest; there `Names` says which name has which address. Processes that it starts inherit
-them.
+The library must be loaded before the process starts. So pytest runs a test marked with `own_names` again in a separate
+process. There, `Names` sets the addresses of each name. Child processes inherit the names.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ LIBRARY = "libnss_wrapper.so"
 
 
 class Names:
-    """The hosts file of this test, and a folder for whatever else it has."""
+    """The hosts file of this test, and a folder for its other files."""
 
     def __init__(self, path: Path) -> None:
         self.folder = path.parent
@@ -29,7 +28,7 @@ class Names:
         self._known: dict[str, tuple[str, ...]] = {}
 
     def set(self, addresses: Mapping[str, str | tuple[str, ...] | None]) -> None:
-        """The addresses of each name; None: there is no such name any more."""
+        """Set the addresses of each name. None removes the name."""
         for name, found in addresses.items():
             self._known[name] = (found,) if isinstance(found, str) else found or ()
         lines = [f"{address} {name}\n" for name, known in self._known.items() for address in known]
@@ -51,7 +50,7 @@ def is_installed() -> bool:
 
 
 def own_names(test: Callable[[Names], None]) -> Callable[[pytest.FixtureRequest, Path], None]:
-    """Run `test` in a process of its own, with names of its own."""
+    """Run `test` in a separate process with its own host names."""
 
     def run(request: pytest.FixtureRequest, tmp_path: Path) -> None:
         if HOSTS in os.environ:

@@ -2,7 +2,7 @@
 
 `make tsan` and `make asan` build the copies and come here. Each folder of tests is a run of its own, so that a crash in
 one leaves the others. A sanitizer writes what it finds into a file for each process, and the files are checked at the
-end: a report of any process fails the run, also one of a member that a test killed, or whose exit status no test saw.
+end: a report of any process fails the run, even if a test killed that process or never read its exit status.
 
 A test proves nothing about a process that runs other modules than the instrumented ones. So the processes that descend
 from the run are inspected while it lasts, and one with a compiled module of ours from elsewhere fails the run too.
@@ -36,7 +36,7 @@ MAPPED = re.compile(r"\s(/.+\.so)$", re.MULTILINE)
 MODULES = tuple(f"/{name.replace('.', '/')}{sysconfig.get_config_var('EXT_SUFFIX')}" for name in compiled_modules())
 SUMMARY = re.compile(r"^(?:SUMMARY: .*|.*runtime error: .*|.*FATAL: .*)$", re.MULTILINE)
 PROCESS = re.compile(r"^==\d+==|\(pid=\d+\)", re.MULTILINE)
-# The two libraries of `address` have a report file each, and what the second one is told of it goes to the first one.
+# With `address`, each of the two libraries has a report file, but the second one's setting goes to the first one.
 TELL_UBSAN = """
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -68,7 +68,7 @@ def preloaded(sanitizer: str, build: Path) -> list[str]:
 
 
 def environment(sanitizer: str, build: Path, reports: Path) -> dict[str, str]:
-    """That of every process of the run: the instrumented modules come first, whatever its working directory."""
+    """The environment of every process of the run. Instrumented modules come first, whatever the working directory."""
     log = f"log_path={reports / 'report'}"
     excused = build / "suppressions"
     excused.write_text(EXCUSED)
@@ -79,7 +79,7 @@ def environment(sanitizer: str, build: Path, reports: Path) -> dict[str, str]:
             "ASAN_OPTIONS": f"detect_leaks=0 allocator_may_return_null=1 exitcode={REPORTED} {log}",
             "UBSAN_OPTIONS": f"print_stacktrace=1 exitcode={REPORTED}",
             "UBSAN_REPORTS": f"{reports / 'undefined'}",
-            # what Python itself allocates is watched too, where it lets its allocator be chosen
+            # also check Python's own allocations, where its allocator can be chosen
             **({} if sysconfig.get_config_var("Py_GIL_DISABLED") else {"PYTHONMALLOC": "malloc"}),
         },
     }[sanitizer]
@@ -99,7 +99,7 @@ def ancestry() -> dict[int, int]:
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             with contextlib.suppress(OSError):
-                # behind the name, which may hold anything: state, parent, ...
+                # after the name, which may contain anything: state, parent, ...
                 parents[int(entry.name)] = int((entry / "stat").read_text().rpartition(")")[2].split()[1])
     return parents
 
@@ -142,7 +142,7 @@ class Watch(threading.Thread):
 
 
 def show(reports: Path) -> int:
-    """Print what was found, the same thing once; returns how many processes reported."""
+    """Print each distinct report once. Returns how many processes reported."""
     files = [path for path in sorted(reports.iterdir()) if path.read_text(errors="replace").strip()]
     seen: Counter[str] = Counter()
     for path in files:

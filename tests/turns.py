@@ -1,18 +1,18 @@
-"""Who may run beside whom when a run is shared by several workers (`pytest -n 2 --dist loadfile`).
+"""Decides which tests may run at the same time when several workers share a run (`pytest -n 2 --dist loadfile`).
 
-An ordinary test runs beside any other. One that is marked `alone`, or `figures`, runs while no other test does: what it
-says depends on how soon its threads and processes get a processor. The workers agree by two locks of the kernel, on
-files of the run, which end with the process that holds them: all pass the door, ordinary tests stay in the room
-together, and one that must be alone keeps the door until the room is its own, so that a stream of others cannot keep it
-waiting.
+Ordinary tests may overlap. A test marked `alone` or `figures` runs while no other test does, because its result depends
+on how soon its threads and processes get a processor. The workers coordinate with two file locks, `door` and `room`,
+which the kernel releases when their holder exits. Every test takes `door` while it waits for `room`. Ordinary tests
+share `room`, and a test that runs alone takes it exclusively. Since that test holds `door` meanwhile, a stream of
+ordinary tests cannot starve it.
 
-A test that fails beside others is run once more, alone, to tell a machine that was too busy from a fault: the second
-result counts, and the end of the run shows the first. That is for a few in each worker; more of them are failures.
+An ordinary test that fails is run once more, alone, to tell a busy machine from a bug. The second result counts, and
+the summary shows the first. Each worker repeats only a few tests; further failures count at once.
 
-Workers take a file at a time, since what its tests share is dear, but for those folders whose tests compute for long
-and share nothing: there it is a test at a time, so that no worker is left with a long file while the others are done.
+Workers take one file at a time, since the fixtures of a file are expensive. In folders whose tests compute for long and
+share nothing, they take one test at a time. That way no worker is left with a long file while the others idle.
 
-A plugin of pytest; `conftest.py` registers it.
+This is a pytest plugin; `conftest.py` registers it.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def needs_the_wheel(item: pytest.Item) -> bool:
 
 
 def in_order(items: list[pytest.Item]) -> list[pytest.Item]:
-    """By files: first those that wait for the wheel, which all processors compile; last those of lonely tests."""
+    """Sort by file: first those that need the wheel, whose build uses all processors; last those with `alone` tests."""
     wheel = {item.path for item in items if needs_the_wheel(item)}
     lonely = {item.path for item in items if is_alone(item)}
     return sorted(items, key=lambda item: (item.path in lonely, item.path not in wheel))
@@ -55,7 +55,7 @@ class Turns:
 
     @contextmanager
     def turn(self, alone: bool) -> Iterator[None]:
-        """Hold the room, with others or alone. Unlocks by name: a forked child may still have the descriptors."""
+        """Hold `room`, shared or exclusively. Unlocks explicitly: a forked child may still have the descriptors."""
         fcntl.flock(self.door, fcntl.LOCK_EX)
         try:
             fcntl.flock(self.room, fcntl.LOCK_EX if alone else fcntl.LOCK_SH)
@@ -72,18 +72,18 @@ class Turns:
 
 
 TURNS = pytest.StashKey[Turns]()
-REPEATS = pytest.StashKey[set[str]]()  # of this worker, by the names of the tests
+REPEATS = pytest.StashKey[set[str]]()  # node ids of the tests that this worker repeated
 MOST_REPEATS = 3
 
 
 def shared_folder(config: pytest.Config, factory: pytest.TempPathFactory) -> Path:
-    """A folder of this run, the same for every worker of it: theirs are inside."""
+    """The temporary folder that all workers of this run share. It contains their own folders."""
     folder = factory.getbasetemp()
     return folder.parent if hasattr(config, "workerinput") else folder
 
 
 class Scheduling(LoadFileScheduling):
-    """What one worker takes at once."""
+    """Decides whether a worker takes a whole file or a single test."""
 
     def _split_scope(self, nodeid: str) -> str:
         return nodeid if nodeid.startswith(ONE_BY_ONE) else super()._split_scope(nodeid)
@@ -112,7 +112,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
-    """Wait for the turn before the clock of the test's own limit runs."""
+    """Wait for the test's turn before its timeout starts."""
     turns = item.config.stash.get(TURNS, None)
     if turns is None or item.nodeid in item.config.stash[REPEATS]:
         return (yield)
@@ -142,7 +142,7 @@ def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] 
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """What failed beside others, whatever came of it alone."""
+    """List the tests that failed and were repeated alone, whatever the second result was."""
     for report in terminalreporter.getreports("repeated"):
         terminalreporter.write_sep("_", f"failed beside others, and was repeated alone: {report.nodeid}")
         terminalreporter.write_line(report.longreprtext)

@@ -1,4 +1,4 @@
-"""Does by hand what the workflow that builds wheels does. `python -m tests.wheels python3.11 python3.13 ...`
+"""Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 ...`
 
 From the source distribution of this checkout it builds the wheel of each interpreter, or takes one that it has built
 and that fits, installs it into an empty environment, and runs the workflow's own test commands there. What differs from
@@ -23,7 +23,7 @@ KIND = "import sys, sysconfig; print(sys.version_info >= (3, 12) and not sysconf
 
 
 def settings() -> dict[str, str]:
-    """What the workflow tells cibuildwheel."""
+    """The workflow's settings for cibuildwheel."""
     steps = yaml.safe_load(WORKFLOW.read_text())["jobs"]["wheels"]["steps"]
     (found,) = [step["env"] for step in steps if "cibuildwheel" in step.get("uses", "")]
     return found

@@ -42,7 +42,7 @@ UNITS = {"ns": 1, "us": 1_000, "ms": 1_000_000, "s": 1_000_000_000}
 LEVELS = ("debug", "info", "warn", "error", "fatal", "none")
 UNLIMITED_BYTES = 1 << 62
 RELEASE = re.compile(r" Release:\d+")
-NORMAL = 0  # the kind of an entry that is no change of membership
+NORMAL = 0  # the kind of an entry that is not a membership change
 UNLIMITED_MESSAGES = 4096  # the core keeps a slot for each
 
 
@@ -293,7 +293,7 @@ class Cluster:
             self.sync(member)
 
     def sync(self, member: Member) -> None:
-        """Write what was handed out, acknowledge it, then send and apply what waited for it."""
+        """Write the Ready and acknowledge it. Then send the messages and apply the entries that waited for it."""
         waiting, member.unsynced = member.unsynced, []
         for ready in waiting:
             member.storage.write(ready)
@@ -367,7 +367,7 @@ class Cluster:
                             self.apply_thread(member)
 
     def each(self, directive: Directive, what: str, act: Callable[[Member], None]) -> None:
-        """Act on the members named, under a heading each if they are several."""
+        """Act on the named members. With several members, each gets a heading."""
         members = self.chosen(directive.words)
         for member in members:
             if len(members) == 1:
@@ -543,7 +543,7 @@ class Cluster:
         self.do_raft_log(directive)
 
     def do_send_snapshot(self, directive: Directive) -> None:
-        """What the member would send now, whatever it thinks that the other one needs."""
+        """What the member would send now, regardless of what it thinks the other one needs."""
         member, to = self.first(directive), int(directive.words[1])
         snapshot = Snapshot(member.noted, member.term_of(member.noted), member.configuration_at(member.noted))
         message = Message("MsgSnap", from_=member.id, to=to, term=member.live.term, snapshot=snapshot)

@@ -2,7 +2,7 @@
 
 One line a file, PASS or FAIL, then the totals. The environment is chosen by the folder's name: `quorum`, `confchange`,
 anything else is a cluster; a file that begins with `world` is a scenario of the simulator. Comparison is at level A:
-log lines are dropped from both sides, an expectation that becomes empty matches `ok`, the rest to the letter.
+log lines are dropped from both sides, an expectation that becomes empty matches `ok`, and the rest must match exactly.
 `--rewrite` replaces every expectation by what was printed; read the difference before you commit it.
 """
 

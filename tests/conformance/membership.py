@@ -1,4 +1,4 @@
-"""Changes of membership in the files' words, and the `confchange` files: changes made to an empty configuration.
+"""Membership changes as the files write them, and the `confchange` files: changes made to an empty configuration.
 
 A change is a word: a letter (`v` voter, `l` learner, `r` remove, `u` update) and a member. `simple`, `enter-joint
 [autoleave=true]` and `leave-joint` print the configuration and every member's progress, or why nothing was changed.
@@ -36,7 +36,7 @@ def parse_changes(directive: Directive) -> list[Change]:
 
 
 class MembershipChanges:
-    """The log is one entry longer with every command, whether it changed anything or not."""
+    """The log grows by one entry with every command, whether it changed anything or not."""
 
     def __init__(self) -> None:
         self.changer = Changer()

@@ -1,4 +1,4 @@
-"""etcd/raft's own data files against this core: all of them pass, and it is known which ones there are."""
+"""Runs etcd/raft's own data files against this core. All of them pass, and none is missing."""
 
 from __future__ import annotations
 

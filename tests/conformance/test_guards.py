@@ -1,6 +1,6 @@
-"""The scenarios would notice: with one guard of the proof build switched off, the scenario of its hazard fails.
+"""Each scenario fails when the proof build switches off the guard for its hazard.
 
-Guards that no transcript can show, or that live outside of the pure core, are the simulator's to find.
+The simulator covers guards that no transcript can show and guards outside the pure core.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Storage threads of one member, as etcd/raft's asynchronous storage writes: work is queued, done, answered, heard of.
+"""Storage threads of one member, as etcd/raft's asynchronous storage writes: work is queued, done and acknowledged.
 
 A Ready becomes one message to the append thread and one to the apply thread. The threads do their work only when told,
 and what they answer travels through the cluster's queue like any other message. This member's own acknowledgements,

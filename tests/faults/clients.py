@@ -1,13 +1,12 @@
-"""Clients of a cluster under test, and the book in which each writes what it asked and what it was told.
+"""Clients of a cluster under test, and the history (`Book`) in which they record requests and answers.
 
-No client ever repeats an operation: what was refused for certain is `fail`, what was answered is `ok`, everything else
-is `unknown`, for it may still take effect. A read without an answer is `fail`: it has no effect. `Load` runs several
-clients in threads; each has its own random source, so that a seed decides what is asked, though not how it
-interleaves.
+No client repeats an operation. An answered operation is `ok` and a definite refusal is `fail`. Everything else is
+`unknown`, because it may still take effect. A read without an answer is `fail`, because it has no effect. `Load` runs
+several clients in threads. Each has its own random source, so a seed decides the requests but not how they interleave.
 
-Every other client is impatient: it asks any member, stays there, and gives it less time than an election takes, by the
-engine's own calls and by those of the store that programs use; some of its asyncio callers are cancelled. So calls end
-while their leader is lost, each with an answer that must be true: what was refused then never happens.
+Every second client is impatient. It picks any member, stays with it, and uses a timeout shorter than an election. It
+calls both the engine and the store that programs use, and some of its asyncio calls are cancelled. So calls end while
+there is no leader. Their answers must still be true: a refused write never happens.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ IMPATIENCE_S = (0.05, 0.9)  # an election takes 1 to 2 s
 
 
 class NoAnswerError(Exception):
-    """The connection ended or the time passed; `sent`: the request may have been taken."""
+    """The connection closed or the call timed out. If `sent` is true, the member may have received the request."""
 
     def __init__(self, why: object, *, sent: bool) -> None:
         super().__init__(str(why))
@@ -79,7 +78,7 @@ class Connection:
 
 
 class Book:
-    """The history of a test: a file, and the same in memory."""
+    """The history of a test, kept in a file and in memory."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -96,7 +95,7 @@ class Book:
     def note(
         self, client: str, op: str, key: str, value: Any, call_ns: int, answer: dict[str, Any] | None
     ) -> dict[str, Any] | None:
-        """Write down an operation and its answer; None: there was none."""
+        """Record an operation and its answer. None means that there was no answer."""
         ret_ns = time.monotonic_ns()
         status = "unknown" if answer is None else answer["status"]
         if op == "get" and status == "unknown":
@@ -118,7 +117,7 @@ class Book:
         timeout_s: float = ANSWER_S,
         **more: Any,
     ) -> dict[str, Any] | None:
-        """Ask, and write down; NoAnswerError once that is done, if there was none."""
+        """Send a request and record it. If there was no answer, raise NoAnswerError after recording it."""
         call_ns = time.monotonic_ns()
         try:
             answer = connection.ask(timeout_s, op=op, key=key, value=value, **more)
@@ -143,10 +142,10 @@ class Client:
     value_bytes: int = 0
     targets: tuple[int, ...] = ()
     impatient: bool = False
-    keys_last_s: float = 0.0  # then there are new ones, so that the search for an order stays short; 0: for ever
+    keys_last_s: float = 0.0  # then it moves to new keys, to keep the checker's search short; 0: never
     stop: threading.Event = field(default_factory=threading.Event)
-    gate: threading.Event = field(default_factory=threading.Event)  # shut: nothing new is asked
-    waiting: threading.Event = field(default_factory=threading.Event)  # at the shut gate, with nothing under way
+    gate: threading.Event = field(default_factory=threading.Event)  # while clear, no new requests are sent
+    waiting: threading.Event = field(default_factory=threading.Event)  # set while paused with no request pending
     acknowledged: list[tuple[int, int]] = field(default_factory=list)  # (call_ns, ret_ns) of writes
     codes: dict[str, int] = field(default_factory=dict)
     slowest_ns: int = 0
@@ -213,7 +212,7 @@ class Client:
         return self.targets or tuple(self.cluster.members)
 
     def how(self, source: random.Random) -> dict[str, Any]:
-        """Through which calls of the member, and for how long."""
+        """Choose which of the member's calls to use, and the timeout."""
         if not self.impatient:
             return {}
         timeout = source.uniform(*IMPATIENCE_S)
@@ -288,7 +287,7 @@ class Load:
         self.finish()
 
     def finish(self) -> None:
-        """Stop, and wait for the answers that are still to come."""
+        """Stop, and wait for the outstanding answers."""
         for client in self.clients:
             client.stop.set()
         for thread in self.threads:
@@ -299,7 +298,7 @@ class Load:
                 raise client.trouble
 
     def hush(self) -> None:
-        """Ask nothing new, and wait until everything that was asked is answered."""
+        """Send no new requests, and wait until all pending ones are answered."""
         for client in self.clients:
             client.waiting.clear()
             client.gate.clear()
@@ -307,7 +306,7 @@ class Load:
             assert client.waiting.wait(ANSWER_S), "a client never got an answer"
 
     def go_on(self) -> None:
-        """Ask again."""
+        """Resume sending requests."""
         for client in self.clients:
             client.gate.set()
 
@@ -316,7 +315,7 @@ class Load:
         return sorted((pair for client in self.clients for pair in list(client.acknowledged)), key=lambda pair: pair[1])
 
     def codes(self) -> dict[str, int]:
-        """How often each refusal was met."""
+        """How often each refusal occurred."""
         together: dict[str, int] = {}
         for client in self.clients:
             for code, count in client.codes.items():

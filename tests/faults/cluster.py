@@ -1,4 +1,4 @@
-"""Three members as three processes: started, killed, stopped, continued, cut off, and judged.
+"""Three members as three processes, which a test can start, kill, pause, resume, cut off and check.
 
 A `Cluster` owns the processes, their folders and logs, and the network between them. Whatever happens to a test, its
 `close` kills every process; a member also dies with the process that started it, and after its lifetime. Use it from
@@ -38,12 +38,12 @@ PACKAGES = Path(tenure.__file__).resolve().parents[1]  # the members run the mod
 START_S = 20.0
 LIFETIME_S = 280
 POWER_LOSS = {"TENURE_STORAGE_FAULTS": "hold_unsynced"}
-# Refusals of a change that pass.
+# Temporary refusals of a membership change.
 PASSING = {"not_leader", "change_in_progress", "learner_behind", "would_lose_quorum", "proposal_refused", "overloaded"}
 
 
 def wait_until(what: str, condition: Any, timeout_s: float, step_s: float = 0.01) -> Any:
-    """The first true answer of `condition`."""
+    """Poll `condition` and return its first true result."""
     end = time.monotonic() + timeout_s
     while not (answer := condition()):
         assert time.monotonic() < end, f"not within {timeout_s} s: {what}"
@@ -57,7 +57,7 @@ class Process:
     def __init__(self, command: list[str], environment: dict[str, str], log: Path) -> None:
         self.log = log
         self.spawned_ns = time.monotonic_ns()
-        # The clients' door is made here, so that it stays in this process's network wherever the member's own is.
+        # The client socket is created here, so that it stays in this process's network namespace.
         with log.open("ab") as stream, socket.create_server(("127.0.0.1", 0), backlog=256) as door:
             self.popen = subprocess.Popen(
                 [*command, "--door", str(door.fileno())],
@@ -127,8 +127,8 @@ class Cluster:
         self.directories = {id: (directories or {}).get(id, folder / f"member-{id}") for id in self.members}
         self.processes: dict[int, Process] = {}
         self.stopped: set[int] = set()
-        self.packages: dict[int, Path] = {}  # of single members that run another build
-        self.identities: dict[int, int] = {}  # of processes that run as another member than their key says
+        self.packages: dict[int, Path] = {}  # for members that run another build
+        self.identities: dict[int, int] = {}  # for processes whose member id differs from their key
         self.bootstrap: tuple[int, ...] | None = None
         self.network: Network | Namespaces | None = None
         self.source = random.Random(seed ^ os.getpid())
@@ -178,13 +178,13 @@ class Cluster:
         if self.network is not None:
             self.network.close()
 
-    # ---- lives
+    # ---- starting and stopping
 
     def log(self, id: int) -> Path:
         return self.folder / f"member-{id}.log"
 
     def command(self, id: int) -> list[str]:
-        """What runs a member."""
+        """The command line that runs a member."""
         command = [
             *(self.network.command(id) if isinstance(self.network, Namespaces) else []),
             sys.executable,
@@ -236,12 +236,12 @@ class Cluster:
         return process
 
     def drop(self, id: int) -> None:
-        """A member that the group has removed is asked to stop, and is no longer asked for anything."""
+        """Stop a member that the group has removed, and send it no more requests."""
         self.members = tuple(one for one in self.members if one != id)
         self.terminate(id)
 
     def refused_start(self, id: int) -> str:
-        """Start a member that must refuse to; what it said."""
+        """Start a member that must refuse to start. Returns its output."""
         said = self.log(id).stat().st_size if self.log(id).exists() else 0
         process = self.spawn(id)
         code = process.popen.wait(START_S)
@@ -259,7 +259,7 @@ class Cluster:
         self.stopped.discard(id)
 
     def terminate(self, id: int, timeout_s: float = 15.0) -> float:
-        """A graceful stop; how long it took."""
+        """Stop a member gracefully. Returns how long that took."""
         self.forget(id)
         began = time.monotonic()
         self.processes[id].popen.terminate()
@@ -282,7 +282,7 @@ class Cluster:
         self.stopped.add(id)
 
     def resume(self, id: int) -> int:
-        """SIGCONT; the instant just before it."""
+        """Send SIGCONT. Returns the time just before it."""
         now_ns = time.monotonic_ns()
         os.kill(self.processes[id].pid, signal.SIGCONT)
         self.stopped.discard(id)
@@ -294,7 +294,7 @@ class Cluster:
     def is_alive(self, id: int) -> bool:
         return id in self.processes and self.processes[id].popen.poll() is None
 
-    # ---- questions
+    # ---- queries
 
     def forget(self, id: int) -> None:
         connection = self.connections.pop(id, None)
@@ -302,7 +302,7 @@ class Cluster:
             connection.close()
 
     def ask(self, id: int, timeout_s: float = 8.0, **request: Any) -> dict[str, Any]:
-        """One question over a connection that is kept."""
+        """Send one request over a persistent connection."""
         connection = self.connections.get(id)
         if connection is None:
             connection = self.connections[id] = Connection(self.port(id))
@@ -313,7 +313,7 @@ class Cluster:
             raise
 
     def status(self, id: int) -> dict[str, Any] | None:
-        """The member's numbers; None when it does not answer."""
+        """The member's status, or None if it does not answer."""
         if not self.is_alive(id) or id in self.stopped:
             return None
         try:
@@ -332,7 +332,7 @@ class Cluster:
         return found
 
     def change(self, *changes: dict[str, Any], timeout_s: float = 30.0) -> dict[str, Any]:
-        """Change the group, through its leader, as often as a refusal may pass; returns the members.
+        """Change the group through its leader, retrying temporary refusals. Returns the members.
 
         Changes are dictionaries of `change`, `id` and `address`. A change whose outcome is not known is looked up.
         """
@@ -373,10 +373,10 @@ class Cluster:
 
         return int(wait_until("there is a leader", settled, timeout_s))
 
-    # ---- judgement
+    # ---- checks
 
     def settle(self, timeout_s: float = 20.0) -> dict[int, dict[str, Any]]:
-        """Wait until every member has applied the same; their numbers. Their state hashes must be equal."""
+        """Wait until all members have applied the same entries, and check their state hashes. Returns their status."""
 
         def equal() -> dict[int, dict[str, Any]] | None:
             found = {id: status for id in self.members if (status := self.status(id)) is not None}
@@ -394,7 +394,7 @@ class Cluster:
         return found
 
     def read_all(self, book: Book, client: str = "judge") -> None:
-        """Read every key of the book once, through the leader, by a quorum first and its lease afterwards."""
+        """Read every key of the history once through the leader: first by a quorum, then under its lease."""
         leader = self.leader()
         with contextlib.closing(Connection(self.port(leader))) as connection:
             mode = "read_index"
@@ -406,7 +406,10 @@ class Cluster:
 
 
 def judge(cluster: Cluster, book: Book) -> int:
-    """Everything acknowledged is there, the history is linearizable, the members are equal. Returns its length."""
+    """Check that no acknowledged write is lost, the history is linearizable and the members are equal.
+
+    Returns the length of the history.
+    """
     cluster.read_all(book)
     cluster.settle()
     book.close()
@@ -418,9 +421,9 @@ def judge(cluster: Cluster, book: Book) -> int:
 
 
 def wrong_with(operations: list[Operation]) -> str | None:
-    """Why no order of the operations explains every answer; None: one does.
+    """Explain why the history is not linearizable. Returns None if it is.
 
-    If one does as soon as refused writes may have happened, these are named: refused means never.
+    If it would be linearizable had some refused writes happened, these are named: a refused write must never happen.
     """
     report = check(operations)
     if report.verdict is Verdict.UNDECIDED:

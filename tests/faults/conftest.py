@@ -1,5 +1,6 @@
-"""How long, with which seed and over which network: TENURE_FAULTS_LONG=1, TENURE_FAULTS_SEED=N and
-TENURE_FAULTS_NETWORK=netns or proxy (see CONTRIBUTING).
+"""Fixtures for the length, seed and network of the fault tests.
+
+They follow TENURE_FAULTS_LONG=1, TENURE_FAULTS_SEED=N and TENURE_FAULTS_NETWORK=netns or proxy (see CONTRIBUTING).
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def networks() -> list[str]:
-    """What a test whose links are cut runs over: namespaces where there can be any; in the long version both."""
+    """The network for tests that cut links: namespaces if available, else proxies. The long version uses both."""
     chosen = os.environ.get("TENURE_FAULTS_NETWORK")
     if chosen:
         assert chosen == "proxy" or (chosen == "netns" and netns.available()), f"no network {chosen!r} here"
@@ -50,7 +51,7 @@ def long() -> bool:
 
 @pytest.fixture
 def seed() -> int:
-    """What the clients' choices are drawn from; a failure shows it."""
+    """The seed of the clients' random choices. A failure prints it."""
     number = int(os.environ.get("TENURE_FAULTS_SEED", "1"))
     print(f"TENURE_FAULTS_SEED={number}")
     return number

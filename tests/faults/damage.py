@@ -19,7 +19,7 @@ def newest_segment(directory: Path) -> Path:
 
 
 def batches(data: bytes) -> list[tuple[int, int]]:
-    """Begin and end of every batch of a segment."""
+    """The start and end of every batch in a segment."""
     at, found = HEADER_BYTES, []
     while data[at : at + 4] == MAGIC:
         (body_bytes,) = struct.unpack_from("<Q", data, at + 32)
@@ -34,7 +34,7 @@ def synced_below(data: bytes) -> int:
 
 
 def flip_a_byte(path: Path) -> int:
-    """Damage a record in the middle of what was synced; the offset of the byte."""
+    """Damage a record in the middle of the synced data. Returns the offset of the byte."""
     data = bytearray(path.read_bytes())
     found = [(begin, end) for begin, end in batches(data) if end <= synced_below(data) and end - begin > BATCH_BYTES]
     begin, end = found[len(found) // 2]
@@ -46,7 +46,7 @@ def flip_a_byte(path: Path) -> int:
 
 
 def tear(path: Path) -> int:
-    """A batch of which a power cut let half reach the disk, behind all that was synced; where it begins."""
+    """Append half a batch after the synced data, as a power cut would. Returns its offset."""
     data = path.read_bytes()
     begin, end = batches(data)[-1]
     torn = bytearray(data[begin:end])

@@ -16,10 +16,10 @@ process id, and whether this build compares a lease's expiry with the clock at a
     {"op": "replace", "member"}                                         a voter that lost its disk
     {"op": "group"}; {"op": "snapshot"}                                 who belongs to it; take a snapshot
     {"op": "campaign"}                                                  ask the core to stand for election
-    {"op": "hold_gil", "seconds"}; {"op": "garbage", "seconds"}         what bad neighbours do inside the process
+    {"op": "hold_gil", "seconds"}; {"op": "garbage", "seconds"}         disturb the member's process
     {"op": "fault", ...}                                                the disk of this process, see `storage_fault`
 
-A `get` is fenced first and looks the key up afterwards, in the same thread. Modes: "lease" (falls back to a quorum),
+A `get` is fenced first and reads the key afterwards, in the same thread. Modes: "lease" (falls back to a quorum),
 "lease_only" (refused without a lease), "read_index" (always a quorum). SIGTERM is a graceful stop, which answers
 blocked requests.
 
@@ -56,7 +56,7 @@ from tenure.errors import LeaseUnavailable, OutcomeUnknown, Refused, TenureError
 
 try:
     from tenure._redis.codec import ReplyError, decode, encode
-except ModuleNotFoundError:  # a build of before it had this name
+except ModuleNotFoundError:  # older builds use another name
     from tenure._redis.words import ReplyError, decode, encode
 
 logger = logging.getLogger(__name__)
@@ -75,7 +75,7 @@ def module_of_this_build(name: str, former_name: str):
 
 
 def expiry_is_checked() -> bool:
-    """Whether a lease that ended in the first second of this machine is seen to have ended."""
+    """Whether this build treats a lease that ended in the machine's first second as expired."""
     lease = Lease()
     assert lease.extend(1 << 30, lease.generation)
     return not lease.valid()
@@ -197,13 +197,13 @@ class Server:
         value = self.machine.get(request["key"].encode())
         return {"out": None if value is None else value.decode(), "how": how, "index": index, "state": state}
 
-    # ---- the same as a program has it
+    # ---- the store as programs use it
 
     def opened(self) -> Any:
         """The store that `tenure.open` would have returned."""
         with self.lock:
             if self.store is None:
-                from tenure.coordinator.store import Store  # a member of an older build may do without
+                from tenure.coordinator.store import Store  # older builds may lack it
 
                 self.store = Store(self.engine)
                 self.loop = asyncio.new_event_loop()
@@ -317,10 +317,10 @@ class Server:
 
 
 def hold(lock: Any, seconds: float) -> tuple[int, int]:
-    """Hold a lock for so long, or until it is lost: when it was had first and last, by what its holder was told."""
+    """Hold a lock for this long, or until it is lost. Returns the first and last time it was known to be held."""
     took_ns = held_ns = time.monotonic_ns()
     while True:
-        now_ns = time.monotonic_ns()  # before it asks, so that it had the lock then
+        now_ns = time.monotonic_ns()  # read before the check, so the lock was held at this time
         if lock.lost.is_set():
             return took_ns, held_ns
         held_ns = now_ns
@@ -330,7 +330,7 @@ def hold(lock: Any, seconds: float) -> tuple[int, int]:
 
 
 async def given_up(call: Any, key: str, arguments: list, limit_s: float, give_up_s: float) -> Any:
-    """The answer, if it comes before its caller gives up."""
+    """The answer, if it arrives before the caller gives up."""
     task = asyncio.ensure_future(call(key, *arguments, timeout=limit_s))
     await asyncio.wait({task}, timeout=give_up_s)
     task.cancel()
@@ -341,7 +341,7 @@ async def given_up(call: Any, key: str, arguments: list, limit_s: float, give_up
 
 
 def storage_fault(request: dict) -> dict:
-    """Faults of the disk that begin while the member runs."""
+    """Inject disk faults while the member runs."""
     file_faults = module_of_this_build("_dev.file_faults", "_storage.file_faults")
     getattr(file_faults, request["what"])(*request.get("arguments", []))
     return {}
@@ -364,7 +364,7 @@ def parse() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse()
-    # Whatever happens to the tests, this process ends: with its parent, even while stopped, or when its time is up.
+    # This process never outlives the tests: it ends with its parent, even while stopped, or when its time is up.
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() == 1:
         sys.exit("the tests are gone")
@@ -401,7 +401,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: server.stopping.set())
     threading.Thread(target=server.run, daemon=True).start()
     print(json.dumps({"port": server.port, "pid": os.getpid(), "expiry_checked": expiry_is_checked()}), flush=True)
-    while not server.stopping.wait(0.1):  # short naps: a signal handler runs between them
+    while not server.stopping.wait(0.1):  # short sleeps, so that signal handlers can run
         pass
     began = time.monotonic()
     engine.close()

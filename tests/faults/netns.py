@@ -1,8 +1,8 @@
-"""A network of the kernel's own between members: each in a network namespace, on a bridge in a namespace of its own.
+"""A real kernel network between members: each has a network namespace, and a bridge in another one joins them.
 
 What is cut is lost, silently and in one direction if asked: the sender's neighbour table names an address that no host
-has, so the packets die on the bridge, acknowledgements of TCP included. Nothing is left to ask on the way, so no ARP
-can undo a cut or spoil a measurement. Nothing but the names of the namespaces is visible outside, and what a killed
+has, so the packets die on the bridge, acknowledgements of TCP included. All addresses are resolved in advance, so ARP
+cannot undo a cut or spoil a measurement. Nothing but the names of the namespaces is visible outside, and what a killed
 test left behind goes when the next one begins.
 
 It needs root, `ip` and a kernel that has namespaces and virtual pairs; `available` tries. A link is slowed by netem,
@@ -68,7 +68,7 @@ def can_slow() -> bool:
 
 
 class Namespaces:
-    """The network of a cluster; the same calls as `proxy.Network` has."""
+    """The network of a cluster, with the same interface as `proxy.Network`."""
 
     kind = "netns"
 
@@ -119,7 +119,7 @@ class Namespaces:
         return f"neighbour replace {self.host(id)} lladdr {hardware} dev eth0 nud permanent"
 
     def command(self, id: int) -> list[str]:
-        """What a command begins with that runs where that member is."""
+        """The command prefix that runs a program in this member's namespace."""
         return ["ip", "netns", "exec", self.name(id)]
 
     def route(self, pairs: set[tuple[int, int]], *, whole: bool) -> None:
@@ -138,7 +138,7 @@ class Namespaces:
         self.severed.update(pairs)
 
     def heal(self, *pairs: tuple[int, int]) -> None:
-        """What is sent from now on arrives; without pairs: everything."""
+        """Heal these links, or all links if none are given."""
         healed = set(pairs or self.severed) & self.severed
         self.route(healed, whole=True)
         self.severed -= healed
@@ -149,13 +149,13 @@ class Namespaces:
         run("ip", "-n", self.name(id), "-batch", "-", script="\n".join(lines) + "\n")
 
     def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
-        """Whatever goes to this member, and what comes from it, is late and in a thin stream."""
+        """Add latency and limit the bandwidth on this member's links, in both directions."""
         for place, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
             settings = ["delay", f"{round(delay_s * 1e6)}us", "rate", f"{bytes_per_s * 8}bit", "limit", "100000"]
             run("tc", "-n", place, "qdisc", "replace", "dev", device, "root", "netem", *settings)
 
     def hurry(self, id: int) -> None:
-        """The member's links are as before `slow`."""
+        """Undo `slow`."""
         for place, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
             run("tc", "-n", place, "qdisc", "delete", "dev", device, "root")
 

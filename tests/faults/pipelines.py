@@ -5,8 +5,8 @@ commands of a connection take effect in its order, under any leader, and a read 
 of its own connection did. `judge_pipelines` looks for one order of all commands that gives all the answers and keeps
 the order of each connection.
 
-A connection is used until a command stays without an answer. What was sent then is unknown. What was refused for
-certain is no part of the history: if it shows all the same, there is no such order.
+A connection is used until a command stays without an answer. What was sent then is unknown. Refused commands are left
+out of the history: if one takes effect anyway, there is no such order.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ SHAPES: tuple[tuple[tuple[str, ...], ...], ...] = (
     (("RPUSH", "{job}"),),  # alone: the next pipeline shows whether it happened
 )
 WRONG_TYPE = "WRONGTYPE"
-KEY_LASTS = 40  # pipelines; then a new key, so that the search for an order stays short
+KEY_LASTS = 40  # pipelines; then a new key, to keep the checker's search short
 PAUSE_S = 0.02
 
 State = tuple[str, ...] | str
@@ -93,13 +93,13 @@ class Pipelines:
     def __init__(
         self, ports: Callable[[], Sequence[int]], *, clients: int, seed: int, answer_s: tuple[float, float] = (0.3, 6.0)
     ) -> None:
-        """`ports`: where Redis clients reach the members now; `answer_s`: how long one waits, from one to the other."""
+        """`ports`: the members' current Redis ports; `answer_s`: the range of the clients' timeouts."""
         self.ports = ports
         self.answer_s = answer_s
         self.history: list[Asked] = []
         self.answered = 0
         self.refused = 0
-        self.too_slow: list[str] = []  # what was not answered in time, although the connection was there
+        self.too_slow: list[str] = []  # commands that timed out on an open connection
         self.trouble: list[BaseException] = []
         self.over = threading.Event()
         self.connections = itertools.count(seed * 1_000_000)
@@ -158,7 +158,7 @@ class Pipelines:
             wire.close()
 
     def ask(self, wire: Wire, connection: int, turn: int, words: list[list[str]]) -> bool:
-        """Send them at once and note what came of each; whether all were answered."""
+        """Send the commands at once and record each result. Returns whether all were answered."""
         call_ns = time.monotonic_ns()
         replies: list[tuple[Any, int]] = []
         try:
@@ -197,7 +197,7 @@ def told(connection: int, turn: int, words: list[str], answer: Any, call_ns: int
 
 
 def judge_pipelines(history: list[Asked]) -> str | None:
-    """What is wrong with the answers; None: nothing."""
+    """Describe what is wrong with the answers, or return None."""
     stuck = explain_history(history, OneKey())
     if stuck is None:
         return None

@@ -37,7 +37,7 @@ def full_name(commit: str) -> str:
 
 
 def previous_commit() -> str:
-    """The full name of the commit whose build is the other one."""
+    """The full hash of the commit to build."""
     return full_name(os.environ.get("TENURE_FAULTS_PREVIOUS") or releases()[-1])
 
 
@@ -66,7 +66,7 @@ def previous_packages(commit: str, *, commands: bool = False) -> Path:
 
 
 def compile_modules(folder: Path, names: str) -> None:
-    """Compile in place the modules whose names begin so."""
+    """Compile in place the modules with these name prefixes."""
     subprocess.run(
         [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"],
         cwd=folder,

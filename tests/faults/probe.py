@@ -64,7 +64,7 @@ class LeaseProbe:
             connection.close()
 
     def between(self, begin_ns: int, end_ns: int) -> list[Read]:
-        """The reads that were asked for in that time."""
+        """The reads that were sent in that interval."""
         return [one for one in list(self.reads) if begin_ns <= one.call_ns < end_ns]
 
     def __enter__(self) -> LeaseProbe:

@@ -47,7 +47,7 @@ class Link:
             threading.Thread(target=self.carry, args=(near, far), daemon=True).start()
 
     def carry(self, near: socket.socket, far: socket.socket) -> None:
-        """Both ways, until either side ends; only then are the sockets closed, when no thread is at them any more."""
+        """Forward both ways until either side closes. The sockets are closed only when no thread uses them any more."""
         back = threading.Thread(target=self.pump, args=(far, near, self.target, self.dialler), daemon=True)
         back.start()
         self.pump(near, far, self.dialler, self.target)
@@ -91,7 +91,7 @@ class Network:
             self.held.update(pairs)
 
     def let_go(self, *pairs: tuple[int, int]) -> None:
-        """What was held is delivered now; without pairs: everything."""
+        """Deliver what was held on these links, or on all links if none are given."""
         with self.changed:
             self.held.difference_update(pairs or set(self.held))
             self.changed.notify_all()
@@ -100,12 +100,12 @@ class Network:
     heal = let_go
 
     def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
-        """Whatever goes to this member, and what comes from it, is late and in a thin stream."""
+        """Add latency and limit the bandwidth on this member's links, in both directions."""
         with self.changed:
             self.slowed[id] = (delay_s, bytes_per_s)
 
     def hurry(self, id: int) -> None:
-        """The member's links are as before `slow`."""
+        """Undo `slow`."""
         with self.changed:
             del self.slowed[id]
             self.changed.notify_all()

@@ -1,4 +1,4 @@
-"""Writes down what this build puts on the wire and on the disk, for later builds to read: `recorded/NAME`.
+"""Records what this build puts on the wire and on the disk, for later builds to read: `recorded/NAME`.
 
     PYTHONPATH=build/previous/COMMIT/src python tests/faults/record_formats.py tests/faults/recorded/v3
 

@@ -1,6 +1,6 @@
-"""A service with a member inside that watches, locks and writes, and keeps a diary: a line of JSON for each event.
+"""A service with a member inside that watches, locks and writes, and records each event as a line of JSON.
 
-Run as a script by `test_observers.py`, never by hand. After a restart it resumes where its diary ends. SIGTERM: it
+Run as a script by `test_observers.py`, never by hand. After a restart it resumes where its record ends. SIGTERM: it
 writes one last key, and says so when it has seen that of every member.
 
     {"change": [place, key]}                what the watcher was told
@@ -141,7 +141,7 @@ class Service:
         ]
         for thread in threads:
             thread.start()
-        while not self.over.wait(0.05):  # short naps: a signal handler runs between them
+        while not self.over.wait(0.05):  # short sleeps, so that signal handlers can run
             pass
         for thread in threads[1:]:
             thread.join(PATIENCE_S)

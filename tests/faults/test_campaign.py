@@ -12,7 +12,7 @@ from tests.soak.campaign.judges import Holding, Life, judge_holdings, judge_live
 @pytest.mark.long
 @pytest.mark.timeout(120)
 def test_everything_is_explained(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when something is lost or done twice, something refused happens, or a lock has two holders, or none."""
+    """Fails when a write is lost or applied twice, a refused write happens, or a lock has two holders or stays free."""
     result = run(tmp_path, operations=100_000, seconds=300.0 if long else 3.0, seed=seed)
     print(result)
     assert result.operations.total() > 1000

@@ -68,7 +68,7 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
 
 @pytest.mark.timeout(90)
 def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when half a batch behind all that was synced keeps a member from starting, or is cut without a word."""
+    """Fails when a torn batch after the synced data keeps a member from starting, or is cut off without a warning."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
         victim = cluster.leader()
         with Load(cluster, book, clients=5, seed=seed) as load:

@@ -74,7 +74,7 @@ def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, bo
 
 
 def lead_with(cluster: Cluster, wanted: int) -> int:
-    """Have `wanted` lead."""
+    """Make `wanted` the leader."""
     for _ in range(20):
         leader = cluster.leader()
         if leader == wanted:
@@ -86,7 +86,7 @@ def lead_with(cluster: Cluster, wanted: int) -> int:
 
 @pytest.mark.timeout(90)
 def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a failed sync is taken for a success, is asked again, or stops more than the member it belongs to."""
+    """Fails when a failed sync counts as a success, is retried, or stops other members too."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
@@ -105,7 +105,7 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
 
 @pytest.mark.timeout(90)
 def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a leader whose disk hangs leads on by heartbeats (H26), or acknowledges what is not on its disk."""
+    """Fails when a leader with a hung disk keeps leading by heartbeats (H26), or acknowledges unsynced writes."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)

@@ -1,4 +1,4 @@
-"""`benchmarks/failover.py` in short: leaders are killed, stopped and asked to hand over."""
+"""A short run of `benchmarks/failover.py`: leaders are killed, stopped and asked to hand over."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import failover
 
-pytestmark = pytest.mark.alone  # how soon is part of what it says
+pytestmark = pytest.mark.alone  # it asserts timing
 
 SHORTEST_MS = 750  # the promise that the last heartbeat has left, a heartbeat before the kill at worst
 LONGEST_MS = 4_000  # one lost round of the election more than there should be

@@ -30,13 +30,13 @@ NEW_SETTINGS = ("upgrade_trial_s",)
 LONGEST_PAUSE_S = 30.0
 
 pytestmark = [
-    pytest.mark.alone,  # how long writes pause is part of what it says
+    pytest.mark.alone,  # it measures how long writes pause
     pytest.mark.skipif(not ROUNDS, reason="compiles the first version: TENURE_FAULTS_ROUNDS=10"),
 ]
 
 
 class Upgraded(Cluster):
-    """Members of the first version run the script of their own time, which knows how to ask their store."""
+    """Members of the first version run that version's script, which knows the API of their store."""
 
     def __init__(self, folder: Path, first: Path, **settings: Any) -> None:
         """`first`: the packages of the first version."""
@@ -45,7 +45,7 @@ class Upgraded(Cluster):
         self.packages = dict.fromkeys(self.members, first)
 
     def command(self, id: int) -> list[str]:
-        """Without what the first version did not know."""
+        """Leaves out what the first version did not support."""
         command = super().command(id)
         if self.packages[id] != self.first:
             return command
@@ -57,11 +57,11 @@ class Upgraded(Cluster):
         return command
 
     def prepare(self, id: int) -> None:
-        """What the handbook says to do before a member of the first version stops."""
+        """Do what the manual requires before a member of the first version stops."""
         assert self.ask(id, op="snapshot")["status"] == "ok"
 
     def upgrade(self, id: int) -> None:
-        """Start a stopped member with today's version."""
+        """Start a stopped member with the current version."""
         self.packages[id] = PACKAGES
         self.start(id)
 

@@ -40,7 +40,7 @@ def start_all(cluster: Cluster) -> int:
 
 
 def write(cluster: Cluster, key: str, value: str, *, among: tuple[int, ...] | None = None) -> None:
-    """Until it is acknowledged."""
+    """Retry the write until it is acknowledged."""
 
     def acknowledged() -> bool:
         leader = cluster.leader(among=among)
@@ -50,7 +50,7 @@ def write(cluster: Cluster, key: str, value: str, *, among: tuple[int, ...] | No
 
 
 def read(cluster: Cluster, id: int, key: str) -> Any:
-    """What a linearizable read by way of this member finds."""
+    """A linearizable read through this member."""
     return wait_until(
         f"member {id} answers", lambda: (found := cluster.ask(id, op="get", key=key))["status"] == "ok" and found, 20.0
     )["out"]
@@ -62,7 +62,7 @@ def notices(cluster: Cluster, id: int) -> dict[str, str]:
 
 
 def told(cluster: Cluster, id: int, code: str) -> str:
-    """Wait until a member says this of itself or another."""
+    """Wait until a member reports this notice about itself or another member."""
     return str(wait_until(f"member {id} says {code}", lambda: notices(cluster, id).get(code), 10.0))
 
 
@@ -196,7 +196,7 @@ def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: Cluster) -> N
 
 @pytest.mark.long
 def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster) -> None:
-    """Its settings say the old id for ever."""
+    """Its settings keep the old id."""
     leader = start_all(cluster)
     write(cluster, "k", "v")
     loser = next(id for id in cluster.members if id != leader)
@@ -210,7 +210,7 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
         assert status["member"] == new
         assert read(cluster, loser, "k") == "v"
         cluster.kill(loser)
-        cluster.start(loser)  # what it was given is in its directory
+        cluster.start(loser)  # its new id is stored in its directory
         wait_until("it remembers", lambda new=new: (cluster.status(loser) or {}).get("member") == new, 10.0)
     write(cluster, "k", "w")
     cluster.settle()
@@ -302,7 +302,7 @@ def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: Cluster, tm
 
 
 def copy_directory(cluster: Cluster, id: int, copy: Path) -> None:
-    """A copy of a member's directory that is a start older than the one it runs on afterwards."""
+    """Copy a member's directory. The member then restarts, so the copy is one start behind."""
     cluster.settle()
     cluster.terminate(id)
     shutil.copytree(cluster.directories[id], copy)

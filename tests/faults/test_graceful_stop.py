@@ -11,7 +11,7 @@ import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge
 
-pytestmark = pytest.mark.alone  # how soon is part of what it says
+pytestmark = pytest.mark.alone  # it asserts timing
 
 TIMEOUT_S = 1.0
 

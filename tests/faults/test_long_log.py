@@ -1,4 +1,4 @@
-"""`benchmarks/long_log.py` in short: snapshots leave nothing behind, and a laggard catches up while writes go on."""
+"""A short run of `benchmarks/long_log.py`: snapshots leak nothing, and a lagging member catches up during writes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import long_log
 @pytest.mark.figures
 @pytest.mark.timeout(120)
 def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
-    """Fails when segments, snapshot files, entries or descriptors are not let go of."""
+    """Fails when segments, snapshot files, entries or descriptors leak."""
     plan = long_log.Plan(snapshots=800, snapshot_every=20, segment_bytes=2 << 20, sample_s=0.1, limit_s=60)
     found = long_log.long_log(plan, tmp_path)
     assert not found["problems"], found["problems"]

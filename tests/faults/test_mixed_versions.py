@@ -26,12 +26,12 @@ SETTINGS: dict[str, Any] = {
     "heartbeat_s": 0.06,
     "snapshot_every": 200,
     "segment_bytes": 4 << 20,
-    "upgrade_trial_s": 3600.0,  # there is a way back
+    "upgrade_trial_s": 3600.0,  # a downgrade is possible
 }
 HERE = ROOT / "src"
 
 pytestmark = [
-    pytest.mark.alone,  # how soon is part of what it says
+    pytest.mark.alone,  # it asserts timing
     pytest.mark.skipif(
         not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
     ),
@@ -53,7 +53,7 @@ def caught_up(cluster: Cluster, id: int) -> bool:
 
 
 def lead(cluster: Cluster, wanted: int) -> None:
-    """Have `wanted` lead."""
+    """Make `wanted` the leader."""
 
     def leads() -> bool:
         leader = cluster.leader()

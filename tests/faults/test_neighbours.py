@@ -1,4 +1,4 @@
-"""Python code in a member's process holds the GIL for seconds, then litters: consensus does not wait for it."""
+"""Python code in a member's process holds the GIL for seconds, then creates garbage. Consensus does not wait for it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from tests.faults.clients import Book, Connection
 from tests.faults.cluster import Cluster, judge
 
-pytestmark = pytest.mark.alone  # how soon is part of what it says
+pytestmark = pytest.mark.alone  # it asserts timing
 
 TIMEOUT_S = 1.0
 HOLD_S = 5.0  # several leases
@@ -45,7 +45,7 @@ PING = b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"
 
 
 class Probe:
-    """One command every 10 ms from outside, over the Redis protocol, as long as the block runs; how long each took."""
+    """Sends a Redis command every 10 ms while the block runs, and records each latency."""
 
     def __init__(self, address: str, command: tuple[bytes, bytes]) -> None:
         host, _, port = address.rpartition(":")
@@ -78,7 +78,7 @@ class Probe:
             self.over.wait(max(0.0, due - time.monotonic()))
 
     def __enter__(self) -> Probe:
-        self.ask()  # the connection, and the way through the code, are warm
+        self.ask()  # warm up the connection and the code path
         self.spent_s.clear()
         self.thread.start()
         return self
@@ -93,9 +93,9 @@ class Probe:
         return ordered[len(ordered) * 99 // 100]
 
     def check(self, least: int, control: Probe) -> None:
-        """Below 5 ms, or, on a machine that is slower by itself, not far above the control of the same time.
+        """Check that the p99 is below 5 ms or, on a slow machine, not far above that of `control`.
 
-        `control` asks a member of idle Python: whatever else the machine does delays both.
+        `control` probes a member whose interpreter is idle. Other load on the machine delays both.
         """
         ordered = sorted(self.spent_s)
         p99 = self.p99_s()

@@ -24,7 +24,7 @@ READY_S = 30.0
 
 
 class Services:
-    """Their processes, and when each stood still."""
+    """The service processes, and when each was paused."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -121,7 +121,7 @@ def judge_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int
 
 
 def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
-    """What is wrong with the transactions, as one history; None: nothing."""
+    """Describe what is wrong with the history of transactions, or return None."""
     history: dict[int, Transaction] = {}
     refused: set[int] = set()
     final: dict[str, list[int]] = {}

@@ -234,7 +234,7 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
 @pytest.mark.timeout(120)
 def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when one slow follower costs the leader its lease, delays writes that the other one acknowledges, or, with
-    appends behind appends in a thin stream, takes its leader for dead and campaigns; or never catches up.
+    appends queued on its slow link, takes its leader for dead and campaigns; or never catches up.
     """
     if network == "netns" and not netns.can_slow():
         network = "proxy"

@@ -51,7 +51,7 @@ def lose_only_copies(cluster: Cluster, load: Load, source: random.Random) -> int
     """
     leader = cluster.leader()
     one, other = source.sample([id for id in cluster.members if id != leader], 2)
-    cluster.kill(one)  # not SIGSTOP: what waits in the sockets of a stopped member reaches it yet
+    cluster.kill(one)  # not SIGSTOP: a stopped member would still receive what waits in its sockets
     load.wait_for_writes(100)
     cluster.stop(other)
     cluster.kill(leader)

@@ -1,7 +1,7 @@
 """Members with a state machine in Python are killed at any moment, while some commands make the machine raise.
 
-Without the mark in the log, or without the way back to a snapshot, states differ. Where the decision of a leader that
-was killed were lost, a name that was told to have failed would be there.
+States would differ if the log did not record skipped commands, or if a machine could not roll back to a snapshot. If
+the decision of a killed leader were lost, a name that was reported as failed would be present.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Member:
         self.process.kill()
         self.process.communicate()
         with self.said.open("ab") as said:
-            said.write(b"\n")  # behind half a line
+            said.write(b"\n")  # after an incomplete line
 
     def ask(self) -> None:
         assert self.process.stdin is not None

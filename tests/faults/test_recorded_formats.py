@@ -1,4 +1,4 @@
-"""What former builds wrote is read by this one, and this one writes the same as long as the version is the same.
+"""This build reads what earlier builds wrote, and writes the same bytes as long as the format version is the same.
 
 The recordings were made by `record_formats.py` over the builds of their time. This is the guard that runs every time; a
 cluster of two builds (`test_mixed_versions.py`) takes a compilation.

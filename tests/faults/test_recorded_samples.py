@@ -1,4 +1,4 @@
-"""What programs had stored with former releases is all there when this build opens it.
+"""This build reads everything that programs stored with earlier releases.
 
 `recorded_samples/RELEASE.tar.gz` has directories that the release wrote, and CONTENTS.json, which says what is in
 them: strings with their expiry, every type of Redis with stream groups, scripts, functions and users, a table of

@@ -22,7 +22,7 @@ from tenure.sim.linearizability import Verdict, check
 if TYPE_CHECKING:
     from tenure.sim.sequential import Asked
 
-REDIS_LIMIT_S = 5.0  # after which a member answers to a command that no leader has taken
+REDIS_LIMIT_S = 5.0  # after this, a member answers a command that no leader has accepted
 
 
 def members_but(cluster: Cluster, *gone: int) -> tuple[int, ...]:
@@ -31,7 +31,7 @@ def members_but(cluster: Cluster, *gone: int) -> tuple[int, ...]:
 
 @pytest.mark.timeout(90)
 def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
-    """Fails when a follower says at the time limit that a write is refused which it had sent to the lost leader."""
+    """Fails when a follower times out and reports a write as refused although it had sent it to the lost leader."""
     with Cluster(tmp_path, seed=seed) as cluster:
         for _ in range(10 if long else 2):
             leader = cluster.leader()
@@ -48,7 +48,7 @@ def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, lo
 
 @pytest.mark.timeout(90)
 def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when a read is answered from a state that commands behind it have changed already."""
+    """Fails when a read is answered from a state that later commands of its connection have already changed."""
     with (
         Cluster(tmp_path, seed=seed) as cluster,
         Pipelines(lambda: list(cluster.redis_ports.values()), clients=16, seed=seed) as clients,

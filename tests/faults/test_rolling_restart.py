@@ -12,7 +12,7 @@ import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge, wait_until
 
-pytestmark = pytest.mark.alone  # how soon is part of what it says
+pytestmark = pytest.mark.alone  # it asserts timing
 
 TIMEOUT_S = 1.0
 ELECTION_S = 2 * TIMEOUT_S + 0.3  # of a leader that hands nothing over: silence, randomised up to twice the timeout

@@ -1,4 +1,4 @@
-"""A process is killed, or loses power, while it takes snapshots: what it acknowledged is there afterwards."""
+"""A process is killed, or loses power, while it takes snapshots. No acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.ports import free_port
 
-pytestmark = pytest.mark.alone  # how soon is part of what it says
+pytestmark = pytest.mark.alone  # it asserts timing
 
 PROGRAM = """
 import asyncio, os, sys

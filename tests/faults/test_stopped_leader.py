@@ -2,14 +2,14 @@
 sockets.
 
 When it resumes, its request threads run at once, before it has heard of anything: it still takes itself for the leader,
-its word still holds a lease, and only the comparison of that lease's end with the clock stands between the readers and
+its lease word is still set, and only the comparison of that lease's end with the clock stands between the readers and
 a stale value. Every round asserts that the schedule was just that: the successor's write was acknowledged before the
 first read was sent, and the reads were answered by the old process after SIGCONT. In even rounds the network delivers
 nothing to the old leader until the reads are answered, so no member tells it about its successor and it answers as a
 leader, which is asserted too. In odd rounds everything is delivered at once and the race is whatever it is.
 
 The readers are of two kinds: threads of Python that take a fence, and Redis clients, whose reads are answered by native
-threads beside the loop (`io_threads`); their sockets are what these threads see first when they resume.
+I/O threads (`io_threads`); their sockets are what these threads see first when they resume.
 
 The control runs the same rounds over a build without that comparison (see `unguarded.py`) and must find stale reads.
 """
@@ -131,7 +131,7 @@ def redis_reads(client: socket.socket, key: str, count: int) -> list[bytes]:
 
 
 def replies(client: socket.socket, count: int) -> list[bytes]:
-    """Values, or errors with their mark."""
+    """The values, or errors with their leading `-`."""
     found = []
     with client.makefile("rb") as stream:
         for _ in range(count):
@@ -142,7 +142,7 @@ def replies(client: socket.socket, count: int) -> list[bytes]:
 
 
 def count_redis_reads(tally: Tally, answers: list[bytes]) -> None:
-    """In the order of one connection: what has been seen is not unseen."""
+    """Count the reads of one connection in order: none may return an older value than an earlier one."""
     for answer in answers:
         tally.redis_reads += 1
         if answer.startswith(b"-"):

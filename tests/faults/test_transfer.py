@@ -1,6 +1,6 @@
 """Leadership is handed over under load, before, during and after a partition of its target.
 
-The word that a leader gives up is the point (H03): once it has told the target to stand for election it serves no read
+The leader must give up its lease (H03). Once it has told the target to campaign, it serves no read
 from its lease until it has been elected again, however late the target hears of it.
 """
 
@@ -73,7 +73,7 @@ def hand_over(cluster: Cluster, load: Load) -> None:
 
 
 def target_cut_off(cluster: Cluster, load: Load, book: Book) -> None:
-    """The target is cut off for long: it is not waited for, and the leader leads on."""
+    """The target is cut off for long. The leader gives up the transfer and keeps leading."""
     leader = cluster.leader()
     target, other = (id for id in cluster.members if id != leader)
     with cut(cluster, (leader, target), (target, leader), (other, target), (target, other)):
@@ -115,7 +115,7 @@ def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
         with cut(cluster, (leader, target)):
             transfer = Transfer(cluster, leader, target)
             asked_ns = time.monotonic_ns()
-            time.sleep(0.03)  # a write that came before the question would keep the order back
+            time.sleep(0.03)  # a write before the request would delay the order to campaign
             load.go_on()
             again = wait_until(
                 "the leader is elected again",
@@ -128,7 +128,7 @@ def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
             assert answer["status"] != "ok", answer
             load.wait_for_writes(50, timeout_s=3 * TIMEOUT_S)
             wait_until("it has its lease again", lambda: probe.reads and probe.reads[-1].served, 3 * TIMEOUT_S)
-        time.sleep(2 * TIMEOUT_S)  # the order arrives, of a term that has passed
+        time.sleep(2 * TIMEOUT_S)  # the order arrives, from an earlier term
         assert cluster.leaders() == {leader: term + 1}, "an order that was out of date has deposed the leader"
     mute = probe.between(asked_ns + 50_000_000, elected_ns - 200_000_000)
     assert mute, "no read was tried meanwhile: nothing was tested"

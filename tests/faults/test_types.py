@@ -81,7 +81,7 @@ class ThreeKeys:
 
 
 def ask(client: Wire, part: int, operation: str, argument: Any) -> Any:
-    """The same of a member."""
+    """Run the same operation on a member."""
     items, scored, counts = (f"{kind}:{part}" for kind in ("list", "sorted", "hash"))
     requests: dict[str, list[list[str]]] = {
         "push": [["RPUSH", items, str(argument)]],
@@ -182,7 +182,7 @@ def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_pat
 
 
 def test_the_model_finds_a_lost_element() -> None:
-    """It would be of no use if it explained everything."""
+    """A model that accepted every history would be useless."""
 
     def asked(at: int, operation: str, argument: Any, answer: Any) -> Asked:
         data = json.dumps([0, operation, argument]).encode()

@@ -1,4 +1,4 @@
-"""The build without the expiry check gets nowhere but into its own folder."""
+"""The build without the expiry check stays in its own folder."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Wall clocks that are wrong, over real processes: nothing that lasts may notice."""
+"""Real processes with wrong wall clocks: no TTL or other duration may be affected."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ SOURCE = Path(__file__).with_name("wall_clock.c")
 
 
 class WallClock:
-    """Of one member, over all its processes."""
+    """The wall clock of one member, across all its processes."""
 
     def __init__(self, folder: Path, id: int) -> None:
         self.library = folder / "wall_clock.so"
@@ -23,7 +23,7 @@ class WallClock:
         self.offset_s = 0.0
 
     def environment(self) -> dict[str, str]:
-        """What a process must be given to have this clock."""
+        """The environment variables that give a process this clock."""
         others = os.environ.get("LD_PRELOAD")
         libraries = f"{others}:{self.library}" if others else str(self.library)  # a sanitizer's must come first
         return {"LD_PRELOAD": libraries, "TENURE_FAULTS_WALL_CLOCK": str(self.file)}

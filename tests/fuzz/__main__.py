@@ -1,6 +1,6 @@
 """Coverage-guided fuzzing of everything that reads bytes it cannot trust: `python -m tests.fuzz --seconds 600`.
 
-See `docs/fuzzing.md`. First the canary: a target that breaks its promise for one input in 2^48, which an engine that
+See `docs/fuzzing.md`. First the canary: a target that fails for one input in 2^48, which an engine that
 follows coverage finds in seconds. If it is not found, nothing that follows would mean anything.
 
 Ends with status 1 when something was found, and prints how to see it again.
@@ -71,11 +71,11 @@ def fuzz(compiler: Compiler, target: str, seconds: int, seed: int) -> Report:
 
 
 def tell(report: Report, output: str) -> None:
-    """Write down what was found, and how to see it again, also where only what was printed is left."""
+    """Save a finding and print how to reproduce it, even if only the printed output survives."""
     print(excerpt(output))
     lines = [f"found: {report.finding}", f"output: {LOGS / (report.target + '.log')}"]
     if report.artifact is not None:
-        artifact = Path(os.path.relpath(report.artifact, ROOT))  # as it is called in any checkout
+        artifact = Path(os.path.relpath(report.artifact, ROOT))  # the same path in any checkout
         lines += [
             f"input: {report.artifact}",
             f"again: make fuzz TARGET={report.target} FUZZ_INPUT={artifact}",

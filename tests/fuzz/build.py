@@ -56,7 +56,7 @@ def runtime_library(command: str, *names: str) -> Path | None:
 
 
 def modules_under_test() -> list[str]:
-    """The targets, and every module that they cimport from, near or far."""
+    """The targets, and every module that they cimport, directly or indirectly."""
     files = set()
     for name, source in compiled_modules().items():
         if name.startswith("tenure._dev.fuzz."):
@@ -101,7 +101,7 @@ def engine_library() -> Path:
 
 
 def environment(compiler: Compiler) -> dict[str, str]:
-    """In which `tests.fuzz.worker` runs: engine and sanitizer first, instrumented modules before those in `src`."""
+    """The environment of `tests.fuzz.worker`: engine and sanitizer preloaded, instrumented modules before `src`."""
     return {
         **os.environ,
         "LD_PRELOAD": f"{engine_library()} {compiler.sanitizer_library}",

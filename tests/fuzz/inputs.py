@@ -58,7 +58,7 @@ def cover(control: str) -> list[Path]:
 
 
 def keep(target: str, chosen: list[Path]) -> int:
-    """Replace what was kept of former runs by the chosen inputs; how many those are."""
+    """Replace the inputs kept from earlier runs with the chosen ones. Returns their number."""
     folder = KEPT / target
     contents = {path: path.read_bytes() for path in chosen if path.parent != folder or is_by_fuzzing(path)}
     for stale in folder.iterdir():

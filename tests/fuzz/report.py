@@ -1,4 +1,4 @@
-"""What libFuzzer said of a run, as figures."""
+"""Parses libFuzzer's output into figures."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def finding_of(text: str, status: int) -> str | None:
 
 
 def excerpt(text: str, lines: int = 60) -> str:
-    """Of the output of a run that found something: from where the trouble begins, stacks and all."""
+    """The output of a failed run from the first sign of trouble on, with its stack traces."""
     found = [match.start() for pattern in (VIOLATION, RUNTIME, ERROR) if (match := pattern.search(text))]
     begin = min(found, default=None)
     told = text.splitlines()[-lines:] if begin is None else text[begin:].splitlines()[:lines]

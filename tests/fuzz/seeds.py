@@ -128,8 +128,8 @@ def rosters() -> dict[str, bytes]:
 # ---- the core
 
 TICK, APPENDED, APPLIED, READY = (bytes([step]) for step in (7, 10, 11, 12))
-WRITTEN = READY + APPENDED + READY + APPENDED + APPLIED  # what is to be written is, and everything that follows from it
-NEXT_TERM = (1, bytes([9]))  # which field of a message is given, and that it is one above the member's own
+WRITTEN = READY + APPENDED + READY + APPENDED + APPLIED  # completes the pending writes and what follows from them
+NEXT_TERM = (1, bytes([9]))  # sets a message's term to one above the member's own
 # What the host asks of the member, and the bytes that say how.
 REQUESTS_OF_HOST = {
     "propose": b"", "read": b"", "campaign": b"", "transfer": b"\2", "step-down": b"", "forget": b"",

@@ -1,4 +1,4 @@
-"""Every input that is kept keeps its promises, in the ordinary build too; and the seeds are what they should be."""
+"""Every input in the corpus passes, in the ordinary build too, and the seeds are up to date."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is made of libFuzzer's output, of its merges, and of a machine without it."""
+"""How libFuzzer's output and merges are handled, and what happens on a machine without it."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def test_the_arguments_of_the_command():
 
 
 def test_the_printed_input_is_made_anew_by_a_shell(tmp_path):
-    """What a machine that is gone has printed is enough."""
+    """The printed output alone is enough to reproduce a finding."""
     content = bytes(range(256)) * 40
     target = tmp_path / "build" / "it's found"
     subprocess.run(["bash", "-eu", "-o", "pipefail", "-c", as_command(content, target)], check=True)

@@ -18,7 +18,7 @@ def main() -> int:
     name = sys.argv[1]
     target = targets.addresses(name)
     for seed in (KEPT / name).glob("seed-*"):
-        targets.run(name, seed.read_bytes())  # what the code under test keeps for good it may take now
+        targets.run(name, seed.read_bytes())  # warm up: permanent allocations happen here
     engine = ctypes.CDLL(str(engine_library()))
     engine.tenure_fuzz.argtypes = [
         ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_uint64, ctypes.c_uint64,

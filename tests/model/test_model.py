@@ -1,6 +1,7 @@
 """The explicit-state model of leases: no state breaks an invariant; without a guard, the one it is there for fails.
 
-Each test searches a whole world, so it is slow by nature and bounded by the world: none depends on time or chance.
+Each test searches a whole world, so it is slow by nature and bounded by the world: none depends on timing or
+randomness.
 """
 
 from __future__ import annotations
@@ -99,7 +100,7 @@ def test_every_hazard_is_expressed_or_said_why_not() -> None:
     assert tuple(GAPS) == model_search.GAPS
 
 
-# ---- that the search is to be believed
+# ---- checks of the search itself
 
 
 @pytest.mark.parametrize(

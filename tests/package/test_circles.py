@@ -1,4 +1,4 @@
-"""The lint that finds modules which import each other in a circle."""
+"""The lint that finds import cycles."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from circles import circles, uses
 
 @pytest.fixture
 def house(tmp_path):
-    """Writes sources, compiled ones below `cython` and Python ones below `src`, and tells the circles among them."""
+    """Writes sources, compiled ones below `cython` and Python ones below `src`, and returns their import cycles."""
 
     def build(**texts):
         for name, text in texts.items():

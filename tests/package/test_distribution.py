@@ -1,4 +1,4 @@
-"""What others get: a source distribution that builds, and a wheel with the modules, their types and no clutter."""
+"""What users install: a source distribution that builds, and a wheel with only the modules and their types."""
 
 import ast
 import os

@@ -1,4 +1,4 @@
-"""The arrows of the house point down, in the compiled core too, which the import linter cannot see."""
+"""Imports point down the layers in the compiled core too, which the import linter cannot see."""
 
 from __future__ import annotations
 

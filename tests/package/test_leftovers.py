@@ -1,4 +1,4 @@
-"""A file of tests that leaves a process running is found out, and the process is ended."""
+"""A test file that leaves a process running fails, and the process is ended."""
 
 import os
 import subprocess

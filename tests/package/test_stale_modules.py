@@ -1,4 +1,4 @@
-"""The guard of `conftest.py`: a run about old code is stopped, with the command that helps."""
+"""The guard in `conftest.py` stops a run over stale modules and names the command that rebuilds them."""
 
 import importlib.machinery
 import os

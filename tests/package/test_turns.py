@@ -64,7 +64,7 @@ def test_a_test_marked_alone_overlaps_with_no_other(tmp_path):
 
 
 class Item:
-    """As much of a test as its place in the order depends on."""
+    """A fake test item with only the fields that decide its order."""
 
     def __init__(self, path, name, marks=(), fixturenames=()):
         self.path, self.name, self.marks, self.fixturenames = path, name, marks, fixturenames

@@ -1,4 +1,4 @@
-"""Each guard of the lease's contract that this simulator can express: with it nothing is found, without it something.
+"""Each lease guard that the simulator can express is needed: runs pass with it and fail without it.
 
 A scenario's world is made so that the absence shows (`tenure.sim.scenarios` says what masks it otherwise). Without the
 guard an invariant must fail, and, in the same world with the monitor silent, the clients' history alone must be

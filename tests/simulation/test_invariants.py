@@ -92,7 +92,7 @@ def test_a_retry_without_a_session_takes_effect_twice() -> None:
 
 
 def test_a_clock_that_jumps_beyond_the_bound_is_reported() -> None:
-    """Leases assume that no follower's does: that nothing is found within the bound is not for want of looking."""
+    """Leases assume that no follower's clock jumps that far. This shows that the other runs could have failed."""
     within = dataclasses.replace(JUMPING_FOLLOWER, clock_jump_max_ns=190_000_000)
     for profile, expected in ((within, False), (JUMPING_FOLLOWER, True)):
         reports = [Simulation(seed, profile).run(operations=5_000) for seed in range(1, 11)]

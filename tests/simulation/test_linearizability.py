@@ -54,7 +54,7 @@ def violation_of(script: Script) -> Report:
     return report
 
 
-# ---- planted anomalies, each beside the history that differs by the anomaly alone -----------------------------------
+# ---- planted anomalies, each with a history that differs only by the anomaly ----------------------------------------
 
 
 @pytest.mark.parametrize(("answer", "verdict"), [("2", Verdict.LINEARIZABLE), ("1", Verdict.VIOLATION)])

@@ -78,7 +78,7 @@ def test_watchers_lock_holders_and_tellers_are_told_the_same(name: str) -> None:
 
 
 def test_a_lock_with_two_holders_and_money_out_of_nothing_are_found() -> None:
-    """As a new leader makes them that decides before it has applied what it inherited."""
+    """A new leader causes them if it evaluates requests before it has applied the entries that it inherited."""
     profile = dataclasses.replace(SCENARIOS["S01"].profile, observers=True)
     wanted = {"a lock had two holders, or its token did not rise", "money came out of nothing, or went there"}
     for seed in range(1, 200):

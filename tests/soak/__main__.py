@@ -9,8 +9,7 @@ Steady state is what the second third shows. In the last third no figure may be 
 
     max(last third) <= max(second third) * (1 + ALLOWED) + slack
 
-except for threads, of which the admin endpoint starts some for each request: there the least counts, which is what
-stays.
+except for threads, of which the admin endpoint starts some for each request: there the minimum counts.
 
 Memory climbs for a while, ever more slowly (`docs/design/0004-memory-in-the-long-run.md` says why): its slope in each
 quarter of the run is shown.
@@ -151,7 +150,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
 
 
 def verdicts(samples: list[dict[str, Any]]) -> list[str]:
-    """What grew, in words."""
+    """Describe each figure that grew."""
     third = len(samples) // 3
     if third < 3:
         return ["too short a run to tell"]

@@ -1,6 +1,6 @@
-"""What programs that relied on one description of tenure miss in another: gone, or stricter than it was.
+"""Compares two descriptions of tenure, and lists what is gone or has become stricter.
 
-More is never a fault: another name, an argument with a default, a wider range, one more field.
+Additions are never a break: a new name, an argument with a default, a wider range, one more field.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def kinds(annotation: object) -> set[str]:
 
 
 def stricter_call(old: str, new: str) -> Iterator[str]:
-    """Of two signatures; of other things only whether they are still called, read or made."""
+    """Compare two signatures. For other things, check only that they can still be called, read or constructed."""
     if not (old.startswith("(") and new.startswith("(")):
         if old[:5] != new[:5]:
             yield f"was {old}, is {new}"
@@ -60,7 +60,7 @@ def stricter_signature(old: str, new: str) -> Iterator[str]:
 
 
 def fewer_words(old: str, new: str) -> Iterator[str]:
-    """Where every word is something to rely on."""
+    """Compare descriptions in which programs may rely on every word."""
     yield from (f"no longer {word}" for word in old.split() if word not in new.split())
 
 
@@ -88,13 +88,13 @@ def stricter_option(old: Facts, new: Facts) -> Iterator[str]:
 
 
 def other_value(old: str, new: str) -> Iterator[str]:
-    """Of a field in JSON. What was null when it was recorded may be anything."""
+    """Compare the types of a JSON field. A field that was null when recorded may have any type."""
     if "null" not in (old, new):
         yield f"was {old}, is {new}"
 
 
 def missing_members(old: str, new: str) -> Iterator[str]:
-    """Of a request's members, where `!` marks those that are needed."""
+    """Compare the members of a request. `!` marks the required ones."""
     before, after = old.split(), new.split()
     known = {member.rstrip("!") for member in after}
     yield from (f"no member {member}" for member in before if member.rstrip("!") not in known)
@@ -129,7 +129,7 @@ def breaks(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
         for name, what in before.items():
             whole = name.rpartition(".")[0]
             if name not in after:
-                if whole in after or whole not in before:  # else it is gone as a whole, which is said once
+                if whole in after or whole not in before:  # otherwise it is gone entirely, which is reported once
                     yield f"{section} {name}: gone"
             elif what != after[name]:
                 yield from (f"{section} {name}: {trouble}" for trouble in RULES[section](what, after[name]))

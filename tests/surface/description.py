@@ -41,7 +41,7 @@ def errors() -> dict[str, str]:
 
 
 def settings() -> dict[str, str]:
-    """Each setting with those of some values that it takes while all others are as they come."""
+    """Each setting with the sample values that it accepts while all others have their defaults."""
     from tenure.config import Config
     from tenure.errors import InvalidArgument
 
@@ -61,7 +61,7 @@ def settings() -> dict[str, str]:
 
 
 def settings_of_files() -> dict[str, str]:
-    """What the file of `tenure serve` may say: the words of the module that reads it which it does not call unknown."""
+    """The keys of the settings file: the words in the module of its parser that it does not reject as unknown."""
     from tenure.cli import settings
     from tenure.errors import InvalidArgument
 
@@ -113,7 +113,7 @@ def commands() -> dict[str, dict[str, Any]]:
 
 
 def dynamodb_operations() -> dict[str, str]:
-    """Each operation with the members of its request; those that are needed have a `!`."""
+    """Each operation with the members of its request. Required ones have a `!`."""
     try:
         import msgspec
 
@@ -154,7 +154,7 @@ def c_interface(root: Path) -> dict[str, str]:
 
 
 def description(root: Path) -> dict[str, Any]:
-    """All of it; takes a second or two."""
+    """The whole description. Takes a second or two."""
     operations = dynamodb_operations()
     return {
         "python": public_names(root, offered()["python"]),

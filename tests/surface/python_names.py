@@ -36,7 +36,7 @@ def is_protocol(name: str) -> bool:
 
 
 def documented_modules(root: Path) -> set[str]:
-    """Every dotted name that these files say, modules and others."""
+    """Every dotted name in these files, whether it is a module or not."""
     found: set[str] = set()
     for page in [root / "README.md", root / "pyproject.toml", *sorted((root / "docs").rglob("*.md"))]:
         for match in MODULE.finditer(page.read_text()):

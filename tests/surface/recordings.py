@@ -29,7 +29,7 @@ def recording(release: str) -> Path:
 
 
 def offered(until: str | None = None) -> dict[str, Any]:
-    """All that the releases up to this one offered, as the newest of them that says it."""
+    """Everything that the releases up to this one offered, each item as the newest of them describes it."""
     found: dict[str, Any] = {"python": {}}
     for release in releases():
         if recording(release).exists():
@@ -41,7 +41,7 @@ def offered(until: str | None = None) -> dict[str, Any]:
 
 
 def described(checkout: Path) -> dict[str, Any]:
-    """What the build in `checkout` offers; a process of its own imports it."""
+    """Describe the build in `checkout`, which a separate process imports."""
     told = subprocess.run(
         [sys.executable, "-m", "tests.surface.description", checkout],
         cwd=ROOT,
@@ -54,7 +54,7 @@ def described(checkout: Path) -> dict[str, Any]:
 
 
 def new_in(found: dict[str, Any], known: dict[str, Any]) -> dict[str, Any]:
-    """What `known` does not have, or has otherwise."""
+    """The items that are missing from `known` or differ from it."""
     return {
         section: {name: what for name, what in names.items() if known.get(section, {}).get(name) != what}
         for section, names in found.items()

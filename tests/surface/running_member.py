@@ -1,7 +1,7 @@
 """What is seen of a running member from outside: routes with their JSON, metrics, and what Redis clients are told.
 
 The member is `tenure serve` with every endpoint, a thread for Redis clients, a load on itself and a peer that is not
-there, since some of what it says is only said then.
+there, since some fields appear only then.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
 
 
 def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str:
-    """The answer of the admin endpoint, an error's too; a request is posted."""
+    """The admin endpoint's answer, even if it is an error. With a request, the method is POST."""
     body = None if request is None else json.dumps(request).encode()
     headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
     try:
@@ -68,7 +68,7 @@ def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str
 
 
 def wait_until_measured(address: str) -> None:
-    """Until the member leads, misses its peer and has measured its load: only then it says everything."""
+    """Wait until the member leads, misses its peer and has measured its load. Only then does it report every field."""
     limit = time.monotonic() + LIMIT_S
     while time.monotonic() < limit:
         status = json.loads(asked(address, "/status"))
@@ -93,7 +93,7 @@ def fields(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
 
 
 def described_fields(answers: dict[str, str]) -> dict[str, str]:
-    """Each field behind the name of its answer, `GET /status .term`."""
+    """Each field, prefixed with the name of its answer: `GET /status .term`."""
     found: dict[str, str] = {}
     for name, answer in answers.items():
         for path, kind in fields(json.loads(answer)):
@@ -129,7 +129,7 @@ def metrics(page: str) -> dict[str, str]:
 
 
 def info(client: redis.Redis) -> dict[str, str]:
-    """Each field of INFO behind its section."""
+    """Each field of INFO, prefixed with its section."""
     text, section, found = client.execute_command("INFO", "all"), "", {}
     for line in text.decode().splitlines() if isinstance(text, bytes) else text.splitlines():
         if line.startswith("# "):
@@ -150,7 +150,7 @@ def commands(listed: Iterable[Any]) -> dict[str, int]:
 
 
 def seen_from_outside(*, dynamodb: bool) -> dict[str, Any]:
-    """What a member of the build that this process would import tells."""
+    """Describe a running member of the build that this process would import."""
     with running_member(dynamodb=dynamodb) as member:
         wait_until_measured(member["admin"])
         host, _, port = member["redis"].rpartition(":")

@@ -62,7 +62,7 @@ def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
 
 
 def test_without_the_seam_the_kernel_keeps_what_a_killed_process_wrote(tmp_path):
-    """The other side of the test above: it is the seam that loses the batch, not the signal."""
+    """The control for the test above: the fault injection loses the batch, not the signal."""
     folder = tmp_path / "host"
     child = start(folder, 500, "stall_sync=100:until_told")
     seen = 0

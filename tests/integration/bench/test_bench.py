@@ -1,4 +1,4 @@
-"""`tenure bench` runs, reports what it promises, and draws: with little effort, and no word on absolute speed."""
+"""A short run of `tenure bench` reports its results and draws its charts. Absolute speed is not checked."""
 
 from __future__ import annotations
 

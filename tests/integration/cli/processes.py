@@ -1,4 +1,4 @@
-"""`tenure` commands as real processes, every wait bounded."""
+"""Runs `tenure` commands as real processes. Every wait has a timeout."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def environment() -> dict[str, str]:
 
 
 def plain() -> dict[str, str]:
-    """The environment of a program that is not ours: `ps` and others hang with a sanitizer's library in them."""
+    """The environment for other programs: `ps` and others hang when a sanitizer's library is preloaded."""
     return {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}
 
 

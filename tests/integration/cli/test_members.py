@@ -146,7 +146,7 @@ def test_a_host_joins_with_one_command_and_votes(hosts):
 
 
 def test_a_host_joins_a_member_that_is_embedded_in_a_program(tmp_path):
-    """By the one command, as it would join `tenure serve`."""
+    """It uses the same command as for joining `tenure serve`."""
     peer, admin, newcomer, redis = (f"127.0.0.1:{port}" for port in free_ports(4))
     with (
         open_store(tmp_path / "1", members={1: peer}, member_id=1, cluster="shop", config=Config(**FAST)) as store,

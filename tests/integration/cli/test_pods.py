@@ -18,7 +18,7 @@ PODS = (1, 2, 3)
 
 
 class Pods:
-    """Every start of a pod is at an address of its own, of which only the names tell."""
+    """Each start of a pod gets a new address, which only its host name reveals."""
 
     def __init__(self, names: Names) -> None:
         self.names = names
@@ -58,7 +58,7 @@ class Pods:
         assert found.returncode == 0, found.stdout + found.stderr
 
     def count(self) -> list[int]:
-        """One more, by each of them."""
+        """Increment a counter through each member."""
         asked = (["redis-cli", "-h", one.address, "-p", str(self.redis), "incr", "n"] for one in self.running.values())
         return [int(subprocess.run(one, capture_output=True, timeout=20, check=True).stdout) for one in asked]
 

@@ -1,4 +1,4 @@
-"""`tenure serve` and `tenure status`: real processes, told by files, flags and signals."""
+"""`tenure serve` and `tenure status` as real processes, controlled by files, flags and signals."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class Transaction:
 
 
 def judge(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str | None:
-    """What is wrong with a history, given the lists as they are at its end; None: nothing."""
+    """Describe what is wrong with a history, given the final lists. Returns None if nothing is."""
     found = {one.number: one for one in history}
     for key, numbers in final.items():
         if len(set(numbers)) != len(numbers):

@@ -58,7 +58,7 @@ def cluster():
 
 
 def said(cluster, script, *more):
-    """What the script tells about the cluster."""
+    """Run the script against the cluster and return its output."""
     address = ",".join(engine.redis_address for engine in cluster.engines.values())
     done = subprocess.run(
         [sys.executable, "-c", BEGINNING + script, address, *more],
@@ -204,7 +204,7 @@ tell(found=found, value=store["a"].decode(), same=store._remote._own.get().idle[
 
 
 def test_the_connections_of_the_parent_stay_open_and_its_own(tmp_path):
-    """Also under TLS, where a child could end them by a word that the parent never said."""
+    """Also under TLS, where a child could close them by sending a shutdown alert."""
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
     config = Config(certificate_file=shown.certificate, key_file=shown.key)

@@ -1,4 +1,4 @@
-"""Locks: what their holders know by their own clocks, and callers that go while they wait."""
+"""Locks: what holders know from their own clocks, and callers that leave while they wait."""
 
 from __future__ import annotations
 

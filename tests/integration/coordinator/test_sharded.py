@@ -1,4 +1,4 @@
-"""Keys over several groups: each to its own, as with Redis Cluster; one group's trouble is no other's."""
+"""Keys are spread over several groups, as with Redis Cluster. A failure of one group does not affect the others."""
 
 from __future__ import annotations
 

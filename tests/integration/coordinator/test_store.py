@@ -207,7 +207,7 @@ tenure.open(sys.argv[1])
 
 
 def test_a_directory_of_another_user_is_reported_as_a_permission_error(tmp_path):
-    """As a container's volume with the wrong owner; it used to be said that another process had it."""
+    """Like a container's volume with the wrong owner. The error must not claim that another process has it."""
     mine = tmp_path / "volume"
     mine.mkdir(mode=0o555)
     if os.geteuid() == 0:

@@ -76,7 +76,7 @@ def test_expired_keys_are_not_listed(store):
 
 
 def transact(store, work):
-    """Carry `work` out once."""
+    """Run `work` once."""
     with store.transaction() as transaction:
         work(transaction)
 

@@ -214,7 +214,7 @@ def test_locks_for_asyncio(cluster):
 
 
 def test_an_increment_whose_answer_is_lost_with_the_leader_counts_once(cluster):
-    """The callers notice nothing but the time that it takes."""
+    """Callers notice only a delay."""
     follower = cluster.followers[0]
     follower["n"] = b"0"
     with ThreadPoolExecutor(8) as pool:

@@ -90,7 +90,7 @@ def test_the_manifest_agrees_with_itself() -> None:
 
 
 def lines_of(text: str, start: str) -> list[str]:
-    """The commands in a text that begin with one of those words."""
+    """The commands in a text that begin with one of these program names."""
     return [line.strip("#$ \n") for line in text.splitlines() if line.strip("#$ ").startswith(start)]
 
 

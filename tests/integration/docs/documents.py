@@ -10,7 +10,7 @@ from tests.ports import free_addresses
 
 ROOT = Path(__file__).parents[3]
 RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its documents; see `record_examples.py`
-FORMER = ["docs/guide.md", "docs/coordination.md"]  # pages of releases, whose examples are in other pages now
+FORMER = ["docs/guide.md", "docs/coordination.md"]  # pages of earlier releases whose examples have moved
 RELEASES = ROOT / "tests" / "releases.txt"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)  # no language: nothing to run
 PORT = re.compile(r"\b71\d\d\b")
@@ -29,7 +29,7 @@ def releases() -> list[str]:
 
 
 def released(document: str = "*.md") -> list[str]:
-    """The recordings of such documents whose examples neither today's nor a later one of that name has."""
+    """The recorded documents whose examples differ from those of the current version and of later releases."""
     found: list[str] = []
     seen: dict[str, list[list[str]]] = {}
     for commit in reversed(releases()):
@@ -69,6 +69,6 @@ def with_free_ports(found: list[Block]) -> list[Block]:
 
 
 def commands(found: list[Block]) -> list[str]:
-    """What the console blocks have people type."""
+    """The commands in the console blocks."""
     lines = [line for block in found if block.language == "console" for line in block.text.splitlines()]
     return [line.removeprefix("$ ") for line in lines if line.startswith("$ ")]

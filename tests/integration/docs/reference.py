@@ -120,7 +120,7 @@ def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
 
 
 def metrics() -> str:
-    """What a member with everything switched on tells Prometheus."""
+    """The Prometheus metrics of a member with every feature enabled."""
     report = full_report()
     found = re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", metrics_text(report))
     return table(

@@ -1,6 +1,6 @@
 """What the documents show is true: every fenced example is run, in the order in which a reader meets it.
 
-So are those of all releases, since programs were written after them.
+So are those of all releases, since users have copied them.
 
 Python blocks of one document share a namespace; console blocks share a shell. A block of TOML whose first line is a
 comment with a file name becomes that file. Ports in the documents are exchanged for free ones.

@@ -1,6 +1,6 @@
 """`docs/recipes.md`: each recipe as it is written there, by the servers, workers and kernels that it is for.
 
-Recipes of releases are used, too, where they were others.
+Recipes of earlier releases are run too, where they differ.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Recipe:
         return result.stdout
 
     def port(self, pattern: str) -> int:
-        """The port that the recipe's text has behind `pattern`."""
+        """The port that follows `pattern` in the recipe's text."""
         found = re.search(rf"{pattern}\D*(\d+)", "\n".join(block.text for block in self.blocks))
         assert found
         return int(found[1])
@@ -106,7 +106,7 @@ shared = pytest.mark.parametrize("recipe", [DOCUMENT, *(one for one in RELEASED 
 
 @pytest.fixture(params=[DOCUMENT, *RELEASED])
 def recipe(request, tmp_path):
-    """Cooks one section of the document."""
+    """Sets up one section of the document."""
     made = []
 
     def cook(section: str) -> Recipe:

@@ -8,7 +8,7 @@ from tenure.adapters.dynamodb import serve
 
 @pytest.fixture
 def server():
-    """With signatures, so that every request of every client proves that they are right."""
+    """Signatures are required, so every request of every client also tests their verification."""
     with serve(MemorySpace(), "127.0.0.1:0", keys={"AKID": "secret"}) as running:
         yield running
 

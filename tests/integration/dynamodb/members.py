@@ -1,4 +1,4 @@
-"""Three members as processes that serve DynamoDB clients, and a balancer before them, as an operator would have one."""
+"""Three member processes that serve DynamoDB clients, behind a load balancer as in production."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Members:
         self.served[id].clean_up()
 
     def hashes(self) -> set[str]:
-        """What the members have, once all have applied the same."""
+        """The members' state hashes, once all have applied the same entries."""
 
         def settled() -> set[str]:
             found = [self.served[id].status() for id in IDS]
@@ -134,7 +134,7 @@ class Balancer:
 
 
 def client(port: int, **settings):
-    """A client as it comes, but that a silent member does not hold it for a minute."""
+    """A default boto3 client, with a shorter read timeout so that a silent member does not block it for a minute."""
     return boto3.client(
         "dynamodb", endpoint_url=f"http://127.0.0.1:{port}", config=Config(read_timeout=20, **settings), **CREDENTIALS
     )

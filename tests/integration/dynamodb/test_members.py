@@ -79,7 +79,7 @@ def test_requests_wait_for_the_next_leader(members):
 
 
 def kill_leaders(members: Members) -> None:
-    """One after the other, each with some time to do harm."""
+    """Kill one leader after another, with a pause between kills."""
     for _ in range(KILLS):
         time.sleep(1.0)
         leader = members.leader()
@@ -90,7 +90,7 @@ def kill_leaders(members: Members) -> None:
 
 
 class Client(threading.Thread):
-    """Asks as applications do and writes down what it was told."""
+    """Sends requests as applications do, and records the answers."""
 
     def __init__(self, number: int, port: int, stop: threading.Event) -> None:
         super().__init__(daemon=True)

@@ -1,4 +1,4 @@
-"""The rows of DynamoDB's behaviour again, over the replicated store instead of the space in memory."""
+"""The DynamoDB unit tests again, over the replicated store instead of the in-memory space."""
 
 import pytest
 from tests.integration.cli.processes import wait_until

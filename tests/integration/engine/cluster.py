@@ -14,13 +14,13 @@ from tenure.errors import AddressUnavailable
 
 CLUSTER_ID = bytes(range(16))
 FAST = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20)
-# For much data at once: a leader whose writes wait for the log writer longer than an election timeout gives leadership
-# up, and an instrumented build takes several times as long for each of them.
+# For tests that write much data. A leader steps down when its writes wait for the log writer longer than an election
+# timeout, and an instrumented build writes several times more slowly.
 BUSY_ELECTION_S = 2.0 if "TENURE_SANITIZED" in os.environ else FAST.election_timeout_s
 
 
 class Dictionary:
-    """A state machine in Python: `key=value` sets and answers what stood there before, `!` raises, `#ms` sleeps."""
+    """A state machine in Python: `key=value` sets and returns the old value, `!` raises, `#ms` sleeps."""
 
     def __init__(self):
         self.values = {}
@@ -76,7 +76,7 @@ class Cluster:
         return self.engines[id]
 
     def leader(self, *, among=None, timeout=15.0):
-        """A member that leads and has shown it to a quorum."""
+        """A leader that a quorum has confirmed."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
             for engine in [self.engines[id] for id in among or self.engines]:

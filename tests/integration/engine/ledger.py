@@ -10,7 +10,7 @@ from tenure.errors import Refused
 
 
 class Ledger:
-    """Accounts. `add NAME N` answers the balance; `take NAME N` refuses what is not there; the others go wrong."""
+    """Accounts. `add NAME N` returns the balance, `take NAME N` refuses an overdraft, and other commands misbehave."""
 
     def __init__(self):
         self.accounts = {}
@@ -56,21 +56,21 @@ class Ledger:
 
 
 class HashedLedger(Ledger):
-    """One whose states are compared."""
+    """A ledger whose states are compared."""
 
     def state_hash(self):
         return hashlib.sha256(json.dumps(sorted(self.accounts.items())).encode()).digest()
 
 
 class PlainLedger(Ledger):
-    """One without snapshots."""
+    """A ledger without snapshots."""
 
     snapshot = None
     restore = None
 
 
 class GatedLedger(Ledger):
-    """One whose way back can be held up."""
+    """A ledger whose restore a test can block."""
 
     def __init__(self):
         super().__init__()
@@ -85,7 +85,7 @@ class GatedLedger(Ledger):
 
 
 class BatchLedger(Ledger):
-    """One that wants its commands in batches."""
+    """A ledger that takes its commands in batches."""
 
     max_batch = 64
 

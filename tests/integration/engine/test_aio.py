@@ -86,7 +86,7 @@ def test_cancelling_gives_up_and_nothing_else(three):
         await leader.aio.linearizable_read()
 
     asyncio.run(main())
-    found = set(three.machines[leader.member_id].values)  # what had begun takes effect all the same, the rest never
+    found = set(three.machines[leader.member_id].values)  # started writes take effect, the rest never do
     assert {b"%d" % i for i in range(1, 500, 2)} <= found
 
 
@@ -232,7 +232,7 @@ def test_leadership_is_handed_over(three):
 
 
 def test_a_limit_that_is_no_number_ends_nothing(one):
-    """It used to say that the engine was closed while the member went on."""
+    """It must not report the engine as closed while the member keeps running."""
     engine = one.engines[1]
     with pytest.raises(errors.InvalidArgument, match="timeout"):
         asyncio.run(engine.aio.close(timeout=math.nan))
@@ -243,7 +243,7 @@ def test_a_limit_that_is_no_number_ends_nothing(one):
 
 
 class CtrlC:
-    """Raises KeyboardInterrupt at one line of what hands calls and completions over; `came` says whether it did."""
+    """Raises KeyboardInterrupt at one line of the code that hands over calls and completions. `came`: it did."""
 
     def __init__(self, at):
         self.left, self.came = at, False
@@ -267,7 +267,7 @@ class CtrlC:
 
 
 def test_ctrl_c_in_the_middle_of_a_completion_loses_no_other(one):
-    """An event loop that is run without `asyncio.run` gets it anywhere, and may be run on, to put things in order."""
+    """Without `asyncio.run`, a loop can be interrupted anywhere, and may be run again to clean up."""
     engine = one.engines[1]
     for at in range(1, 100):
         with contextlib.closing(asyncio.new_event_loop()) as loop:
@@ -287,7 +287,7 @@ def test_ctrl_c_in_the_middle_of_a_completion_loses_no_other(one):
 
 
 def wakeups():
-    """How many descriptors there are by which threads are woken."""
+    """The number of descriptors used to wake threads."""
     found = 0
     for one in Path("/proc/self/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):

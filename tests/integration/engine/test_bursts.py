@@ -1,4 +1,4 @@
-"""Requests that came together and take long together: the leader keeps leading between them."""
+"""The leader keeps leading during a burst of slow requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The end of an engine: under load, from many threads, in a fork, at exit, by a signal."""
+"""Closing an engine: under load, from many threads, in a fork, at exit, by a signal."""
 
 import contextlib
 import gc
@@ -235,7 +235,7 @@ def start_process(folder, body, **environment):
 
 
 def finish(process, *, silent=True):
-    """What the process printed; unless told otherwise, it may have had nothing to complain of."""
+    """The output of the process. By default, it must have printed no errors."""
     try:
         output, complaints = process.communicate(timeout=20)
     finally:

@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from tenure.engine import NativeEngine
 
 REQUEST = encode((b"SET", b"k", b"x"))
-# A leader that is cut off keeps its place for that long: what it took stays under way.
+# A leader that is cut off keeps leading for this long, so the requests that it accepted stay pending.
 ELECTION_S = 2.0
 PATIENCE_S = 1.0
 
 
 @pytest.fixture
 def cut_off(tmp_path) -> Iterator[NativeEngine]:
-    """A leader whose followers have gone: whatever enters its log stays under way."""
+    """A leader whose followers are gone, so nothing in its log can commit."""
     cluster = Cluster(tmp_path, 3, machine=KeyValueMachine, config=Config(election_timeout_s=ELECTION_S))
     try:
         leader = cluster.leader()
@@ -45,7 +45,7 @@ def entries(leader: NativeEngine) -> int:
 
 
 def test_many_requests_are_few_entries(cut_off):
-    """What waits for company is held in one pass of the loop, and evaluated in a later one with those that came."""
+    """A request that waits for a batch is held in one pass of the loop, and evaluated in a later one with others."""
     inbox, before, passes = CompletionInbox(), entries(cut_off), cut_off.status().counters["passes"]
     for tag in range(1000):
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
@@ -59,7 +59,7 @@ def test_many_requests_are_few_entries(cut_off):
 
 def test_a_request_with_no_others_to_batch_with_still_enters_the_log(cut_off):
     inbox = CompletionInbox()
-    for tag in range(6):  # each but the first two is alone against those under way
+    for tag in range(6):  # after the first two, each is alone while earlier ones are pending
         before = entries(cut_off)
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
         deadline = time.monotonic() + PATIENCE_S

@@ -27,7 +27,7 @@ def set_command(number, value=b"value"):
 
 
 def different_machine():
-    """A machine in which something is there that the log does not know."""
+    """A machine with a key that no log entry wrote."""
     store = StoreByHand()
     store.lead(1, 0)
     store.begin_atomic_write()

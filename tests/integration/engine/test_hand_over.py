@@ -1,4 +1,4 @@
-"""Leadership that is handed over, and hand-overs that come to nothing: the caller learns which, and soon."""
+"""Transfers of leadership that succeed or fail. The caller learns the result quickly."""
 
 from __future__ import annotations
 

@@ -276,7 +276,7 @@ def test_a_registered_lease_ends_before_any_callback_runs(three):
     other, take_back = standing_lease(leader)
     take_back()
     take_back()
-    leader.linearizable_read()  # behind the taking back, in the queue of the loop
+    leader.linearizable_read()  # queued after the deregistration, so that is done by now
     leader.transfer_leadership(three.follower().member_id)
     assert told.wait(2)
     assert seen == [False]
@@ -407,7 +407,7 @@ def test_very_many_reads_that_fail_at_once_do_not_hold_the_loop_up(three):
 
 
 class Batched(Dictionary):
-    """One that takes what there is at once, which only a machine with snapshots may."""
+    """A machine that takes all pending commands at once, which requires snapshots."""
 
     max_batch = 1000
 

@@ -1,4 +1,4 @@
-"""What an engine makes of what it is opened with, and what is left of one that could not be opened."""
+"""How an engine treats its arguments, and what a failed open leaves behind."""
 
 import contextlib
 import gc

@@ -51,7 +51,7 @@ def test_nothing_overtakes_what_a_new_leader_holds_back(tmp_path, restarts):
             taken = stream(engine)
             assert [index for _, index in taken] == sorted(index for _, index in taken)
             with Coordinator(engine, close_engine=False) as coordinator:
-                coordinator.kv.set(b"ends", b"", ex=3600)  # so that there is a time to be kept, too
+                coordinator.kv.set(b"ends", b"", ex=3600)  # a TTL makes the leader keep the group's time
                 coordinator.kv.get(b"ends")
                 coordinator.kv.delete(b"k")
             engine.close()

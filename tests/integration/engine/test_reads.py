@@ -19,7 +19,7 @@ ATTEMPT_S = 1.5  # an election timeout: after that, a read is put again
 
 @pytest.fixture
 def left_alone(tmp_path):
-    """A follower whose leader, and the third member, have just gone without a word: its next question is lost."""
+    """A follower whose two peers have just vanished silently, so its next request is lost."""
     cluster = Cluster(tmp_path, 3, config=Config(election_timeout_s=ATTEMPT_S, call_timeout_s=LIMIT_S))
     follower = cluster.follower()
     follower.linearizable_read()

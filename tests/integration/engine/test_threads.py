@@ -31,12 +31,12 @@ from .cluster import CLUSTER_ID, FAST
 
 ROUNDS = 3
 BUSY_S = 0.3
-# What may meet a call while leadership moves and its member ends.
+# Errors that a call may get while leadership moves and its member closes.
 EXPECTED = (Closed, MemberFailed, NotLeader, OutcomeUnknown, Overloaded, ProposalRefused, Timeout)
 
 
 class Crowd:
-    """Threads that call on and on until they are told `Closed`; what they did not expect is kept."""
+    """Threads that keep calling until they get `Closed`. Unexpected errors are recorded."""
 
     def __init__(self):
         self.threads = []

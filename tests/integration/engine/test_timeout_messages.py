@@ -1,4 +1,4 @@
-"""A call that waits in vain says what it waits for, in threads and in asyncio."""
+"""A call that times out says what it was waiting for, in threads and in asyncio."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ class Link:
             threading.Thread(target=self.carry, args=(near, far), daemon=True).start()
 
     def carry(self, near, far):
-        """Both ways, until either side ends; only then are the sockets closed, when no thread is at them any more."""
+        """Forward both ways until either side closes. The sockets are closed only when no thread uses them any more."""
         back = threading.Thread(target=self.pump, args=(far, near, False), daemon=True)
         back.start()
         self.pump(near, far, True)
@@ -299,7 +299,7 @@ def test_a_file_that_is_damaged_at_the_leader_is_written_anew(linked):
 
 
 def test_another_leader_s_file_is_not_mixed_with_the_first_one_s(linked):
-    """What was received of the one is given up, or gone on with where the same bytes are there; never joined."""
+    """The partial file is dropped, or resumed if the new leader has the same bytes. The two are never mixed."""
     cluster = linked()
     leader, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
     cluster.link.bytes_per_s = 4 << 20
@@ -329,7 +329,7 @@ def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
 
 
 def test_a_copy_of_the_folder_made_while_a_file_is_received_starts(linked, tmp_path):
-    """Power lost in the middle of it: the start finds a beginning and a log that does not know of it."""
+    """Like a power loss during the transfer: the start finds a partial file that the log does not mention."""
     cluster = linked()
     _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
     cluster.link.bytes_per_s = 4 << 20

@@ -1,4 +1,4 @@
-"""Members of different versions: what not all know is not written, and what one does not know stops it by name."""
+"""Mixed versions: a change is written only when all members know it, and an unknown one stops a member by name."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ PROGRAMS = ["redis-server", *OTHER_PROGRAMS]
 
 
 class Client(redis.Redis):
-    """A client that knows its URL and returns replies as they are."""
+    """A client that knows its URL and returns raw replies."""
 
     def __init__(self, port, db=0):
         super().__init__("127.0.0.1", int(port), db, protocol=2, socket_timeout=60)

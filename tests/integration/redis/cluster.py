@@ -121,7 +121,7 @@ class Cluster:
             member.close()
 
     def check_hashes(self) -> None:
-        """Equal contents on all members, once all have applied the same."""
+        """Check that all members have equal contents, once they have applied the same entries."""
         alive = [m for m in self.members.values() if m.open]
         if not alive:
             return

@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture(params=[0, 2], ids=["loop", "threads"], scope="module")
 def io_threads(request: pytest.FixtureRequest) -> int:
-    """How many threads serve the clients of a member; 0: its loop does."""
+    """The number of I/O threads of a member. With 0, its loop serves the clients."""
     return int(request.param)
 
 
 @pytest.fixture
 def one(tmp_path: Path, io_threads: int) -> Iterator[clusters.Member]:
-    """A member alone, leading."""
+    """The leader of a group of one."""
     with clusters.cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         yield made.leader()
 

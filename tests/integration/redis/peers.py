@@ -1,4 +1,4 @@
-"""Real Redis programs that the tests compare with; a machine may lack them, CI may not."""
+"""Real Redis programs that the tests compare with. They are optional on a developer's machine and required in CI."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 
 def lacking(message: str) -> NoReturn:
-    """Skip for want of a real peer; in CI, which installs it, that is a failure."""
+    """Skip the test because a program is missing. CI installs them all, so there it fails instead."""
     if os.environ.get("CI") == "true":
         pytest.fail(message)
     pytest.skip(message)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from .cluster import Cluster, Member
 
-WAITING = [  # what waits, what ends it, what comes of it
+WAITING = [  # the blocking command, the command that unblocks it, the reply
     (("BLPOP", "k", "other", 0), ("RPUSH", "k", 1, 2), [b"k", b"1"]),
     (("BRPOP", "k", 0), ("RPUSH", "k", 1, 2), [b"k", b"2"]),
     (("BLMOVE", "k", "to", "LEFT", "RIGHT", 0), ("RPUSH", "k", 1), b"1"),

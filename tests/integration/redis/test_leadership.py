@@ -24,7 +24,7 @@ ADD_LEARNER = 3  # of `_raft/types.pxd`
 
 
 def send_one_by_one(leader: Member, wire: Wire, committed: int, count: int) -> None:
-    """What comes together is one entry of the log; these are one each."""
+    """Commands that arrive together share one log entry. These get one each."""
     for number in range(1, count + 1):
         wire.send(encode("INCR", "lost"))
         wait_until(lambda last=committed + number: leader.core.gauges()["last_index"] >= last)
@@ -115,7 +115,7 @@ def hand_over(others: tuple[Member, ...], to: Member) -> bool:
 
 
 def test_a_key_given_a_ttl_after_leadership_moved_does_not_expire_at_once(trio: Cluster) -> None:
-    """A new leader's time does not lie behind what its predecessor has shown, nor ahead of the clocks."""
+    """A new leader's time is neither behind its predecessor's nor ahead of the clocks."""
     for _ in range(3):
         old = trio.leader()
         new, third = (m for m in trio.members.values() if m is not old)

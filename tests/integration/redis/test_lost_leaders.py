@@ -132,7 +132,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
 
 
 def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Cluster) -> None:
-    """The next leader commits both writes: the read between them saw what stood there."""
+    """The next leader commits both writes, so the read between them saw a real state."""
     network = held_apart.network
     assert network is not None
     leader, follower, third = take_sides(held_apart)

@@ -2,8 +2,9 @@
 
 `mallinfo2` says how much is in use. It swings with the entries in memory and with whatever is under way, so the least
 value of a window counts: that is what was never freed in all that time. Tables and buffers that reach their size make
-a step in one window or another; what leaks is more in each, and never will a few in a row be equal. The allocator's
-caches for threads, which count as in use while they fill, are switched off: so this runs in a process of its own.
+a step in one window or another. A leak grows in every window, so it never gives a few equal ones in a row. The
+allocator's caches for threads, which count as in use while they fill, are switched off: so this runs in a process of
+its own.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def writes(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
 
 
 def ends(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
-    """Keys that end soon, and keys that are deleted."""
+    """Keys that expire soon, and keys that are deleted."""
     while True:
         ask(wires[0], *(encode("SET", f"short:{n}", "value", "PX", 1 + n % 20) for n in range(BATCH // 4)))
         ask(wires[1], *(encode("SET", f"long:{n}", "value") for n in range(BATCH // 4)))
@@ -70,7 +71,7 @@ def ends(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
 
 
 def connections(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
-    """Clients that come, ask and go, or go without a word, or in the middle of one."""
+    """Clients that connect and disconnect: after a request, without one, or in the middle of one."""
     ports = [member.port for member in cluster.members.values()]
     words = (encode("PING") + encode("GET", "key"), b"", encode("SET", "key", "value")[:-9], encode("NOSUCH", "x"))
     while True:

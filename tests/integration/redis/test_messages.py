@@ -1,4 +1,4 @@
-"""Publish and subscribe over all members, and notices of keys that change."""
+"""Publish and subscribe across all members, and keyspace events."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_what_a_subscriber_may_say(shared: Cluster) -> None:
 
 @pytest.fixture
 def telling(shared: Cluster) -> Iterator[Cluster]:
-    """A group that tells of its keys."""
+    """A group with keyspace events enabled."""
     with redis.Redis(port=shared.follower().port) as client:
         client.flushall()
         client.config_set("notify-keyspace-events", "KEA")
@@ -89,7 +89,7 @@ def telling(shared: Cluster) -> Iterator[Cluster]:
 
 
 def test_every_member_publishes_keyspace_events(telling: Cluster, redis_server: int) -> None:
-    """As Redis tells them."""
+    """The events are those of Redis."""
     told = []
     with redis.Redis(port=redis_server) as there:
         there.flushall()

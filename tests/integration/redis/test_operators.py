@@ -1,4 +1,4 @@
-"""What operators do with a member's clients: watch them, have them wait, talk without answers."""
+"""What operators do with a member's clients: monitor them, pause them, and switch replies off."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ LINE = re.compile(rb'^\d{10}\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] (".*")$')
 
 
 def watched(port: int) -> list[tuple[bytes, bytes]]:
-    """The database and the words of a line that a server shows to monitors."""
+    """The database and the arguments in each line of MONITOR output."""
     with Wire(port) as watcher, Wire(port) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         for request in (

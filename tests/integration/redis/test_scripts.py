@@ -68,7 +68,7 @@ def soon_busy() -> Iterator[None]:
 
 @contextlib.contextmanager
 def running(member: Member, begin: Callable[[redis.Redis], object]) -> Iterator[Future[object]]:
-    """Something endless, begun by another client; gives what tells how it ended."""
+    """Start an endless script from another client. Yields the future of its result."""
     with client_of(member) as other, ThreadPoolExecutor(1) as beside:
         future = beside.submit(begin, other)
         yield future

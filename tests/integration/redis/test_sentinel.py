@@ -72,7 +72,7 @@ def test_role_and_info_name_the_others(shared: Cluster) -> None:
             assert isinstance(answer, list)
             return answer
 
-        # how far each member is comes once a second
+        # the members' offsets are reported once a second
         wait_until(lambda: [int(one[2]) for one in told()[2]] == [told()[1]] * 2)
         assert told()[0] == b"master"
         assert {int(one[1]) for one in told()[2]} == {m.port for m in shared.members.values() if m is not leader}

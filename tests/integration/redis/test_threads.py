@@ -159,7 +159,7 @@ def test_what_was_acknowledged_on_one_thread_is_read_on_another(threaded: Member
 
 @pytest.mark.parametrize("io_threads", [0, 2])
 def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, network: Network, io_threads: int) -> None:
-    """Commands are told their outcome when their time is up; what is known later is dropped, clients gone or not."""
+    """A command that times out gets an error. Its late answer is dropped, whether the client is still there or not."""
     limits = {"redis_time_limit_ns": 400_000_000, "redis_io_threads": io_threads}
     with cluster(tmp_path, 3, network=network, **limits) as made:
         for where in (made.leader(), made.follower()):

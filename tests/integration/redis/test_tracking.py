@@ -1,4 +1,4 @@
-"""Clients that keep what they have read, and are told when it changes (CLIENT TRACKING)."""
+"""Clients that cache what they read, and get invalidations when it changes (CLIENT TRACKING)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def tracked(member: Member) -> Iterator[Wire]:
 
 
 def told(wire: Wire) -> set[bytes] | None:
-    """The keys of the next word that something has changed; None: all."""
+    """The keys of the next invalidation. None means all keys."""
     kind, keys = wire.reply()  # type: ignore[misc]
     assert kind == b"invalidate"
     return None if keys is None else set(keys)

@@ -62,7 +62,7 @@ def test_conversations_are_those_with_redis(
 
 
 def test_a_watching_client_loses_to_an_earlier_write(shared: Cluster) -> None:
-    """A counter that many raise by WATCH, GET, MULTI, SET and EXEC loses nothing."""
+    """Many clients increment a counter with WATCH, GET, MULTI, SET and EXEC. No increment is lost."""
     turns, counters = 25, 4
     with redis.Redis(port=shared.leader().port) as client:
         client.set("total", 0)

@@ -1,4 +1,4 @@
-"""Every fault at once: three real members, clients of every kind, and a judgement of all that they were told.
+"""Every fault at once: three real members, clients of every kind, and a check of every answer that they got.
 
 Leaders are killed, stopped and started again, sometimes with another member, so that there is no majority. All the
 while the wall clocks of single members step forwards and backwards by seconds to an hour. Meanwhile
@@ -48,7 +48,7 @@ REDIS_LIMIT_S = 5.0
 
 @dataclass
 class Result:
-    """What happened, and what is wrong with it."""
+    """The events of a run, and the problems found."""
 
     seed: int
     seconds: float = 0.0
@@ -66,7 +66,7 @@ class Result:
 
 
 class Campaign:
-    """One run of it."""
+    """One run of the campaign."""
 
     def __init__(self, folder: Path, cluster: Cluster, *, operations: int, seconds: float, seed: int) -> None:
         self.folder, self.cluster = folder, cluster
@@ -217,14 +217,14 @@ class Campaign:
     # ---- the whole
 
     def run(self) -> Result:
-        """All of it."""
+        """Run the whole campaign."""
         began = time.monotonic()
         try:
             with self.load, self.pipelines:
                 for thread in self.threads:
                     thread.start()
                 self.disturb()
-                self.over.set()  # keys may still need some time to end
+                self.over.set()  # keys may still need some time to expire
                 self.cluster.leader()
                 time.sleep(0.5)
                 calm = time.monotonic_ns(), time.monotonic_ns() + int(CALM_S * 1e9)

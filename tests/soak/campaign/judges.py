@@ -26,7 +26,7 @@ class Holding:
 
 @dataclass(slots=True)
 class Life:
-    """A key that was given a TTL between two instants, and what reads said of it: called, answered, there."""
+    """A key that got a TTL between two instants, and its reads: (call time, answer time, whether it was found)."""
 
     key: str
     ttl_s: float
@@ -57,7 +57,7 @@ def longest_idle_s(holdings: list[Holding], lock: str, begin_ns: int, end_ns: in
 
 
 def judge_lives(lives: list[Life]) -> str | None:
-    """What is wrong with when keys ended; None: nothing."""
+    """Describe keys that expired too early or too late, or return None."""
     for life in lives:
         surely_there_ns = life.call_ns + int(life.ttl_s * LEAST * 1e9)
         surely_gone_ns = life.ret_ns + int((life.ttl_s * MOST + LATE_S) * 1e9)

@@ -1,7 +1,7 @@
 """Worker processes that were forked after `tenure.connect`, as gunicorn's `--preload` or Celery's pool makes them.
 
 Run as a module by `campaign.py`, never by hand, with FOLDER ADDRESSES SEED COUNT LIFETIME as its arguments. They
-end once FOLDER has a file named `over`. Each writes down what it asked and was told (`workers-N.jsonl`, a history) and
+end once FOLDER has a file named `over`. Each records its requests and answers (`workers-N.jsonl`, a history) and
 when it held a lock (`holdings-N.jsonl`). What makes no sense at all goes to the standard error stream.
 
 The last worker asks from asyncio, and its callers give up at random instants; so do some that wait for a lock.
@@ -33,7 +33,7 @@ from tenure.sim.history import HistoryWriter, Operation
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-EPOCH_S = 2.0  # then new keys, so that the search for an order stays short
+EPOCH_S = 2.0  # then new keys, to keep the checker's search short
 CALL_S = (0.2, 8.0)
 CALLERS = 6  # of the last worker
 SHORT, LONG = "short", "long"  # the locks
@@ -42,7 +42,7 @@ HOLD_S = (0.5, 2.0, 3.5)  # the long one; what is held for longer than its TTL h
 
 
 class Diary:
-    """What one worker was told."""
+    """The history of one worker."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self.folder, self.name = folder, name
@@ -109,7 +109,7 @@ def ask(store: Any, diary: Diary, source: random.Random) -> None:
 
 
 def strange(call: str, key: str, error: Exception) -> str:
-    """Tell of an answer that makes no sense; what it did is unknown."""
+    """Report an invalid answer. The outcome of its operation is unknown."""
     print(f"{call} {key}: {error!r}", file=sys.stderr, flush=True)
     return "unknown"
 
@@ -167,7 +167,7 @@ async def give_up_together(store: Any, diary: Diary, source: random.Random) -> N
 
 
 def work(store: Any, folder: Path, number: int, seed: int, *, in_asyncio: bool) -> None:
-    """What a worker does until it is over."""
+    """The main function of a worker."""
     diary = Diary(folder, f"w{number}")
     source = random.Random(seed * 100 + number)
     wants: list[Callable[[], None]] = [

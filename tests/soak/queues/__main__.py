@@ -13,7 +13,7 @@ since a follower repeats what a dead leader may not have answered, and nothing i
 is 1 when it is not so.
 
 `--at address`: all speak to an address behind which any living member answers, as behind a load balancer, and lose
-their connections with their member. What a library makes of lost connections is its own affair, so this is only told:
+their connections with their member. Each library handles lost connections in its own way, so this is only reported:
 a job that a worker had been given in that moment may run late, twice or never.
 
 `--at redis-server`: for comparison, a single redis-server that writes through, killed and started again.
@@ -41,7 +41,7 @@ PATIENCE_S = 40.0
 
 
 def kill(one: Server, every_s: float, over: threading.Event) -> int:
-    """Again and again; how often."""
+    """Kill the leader repeatedly. Returns the number of kills."""
     killed = 0
     while not over.wait(every_s - DOWN_S):
         one.kill()
@@ -50,7 +50,7 @@ def kill(one: Server, every_s: float, over: threading.Event) -> int:
 
 
 def wait_for_jobs(libraries: list[Library]) -> None:
-    """Until all ran, or nothing has moved for a while."""
+    """Wait until all jobs have run, or there has been no progress for a while."""
     moved, seen = time.monotonic(), -1
     while any(one.missing() for one in libraries) and time.monotonic() < moved + PATIENCE_S:
         ran = sum(one.numbers("ran").total() for one in libraries)
@@ -60,7 +60,7 @@ def wait_for_jobs(libraries: list[Library]) -> None:
 
 
 def judge(library: Library, jobs: int) -> bool:
-    """Print what came of one library's jobs; whether each was acknowledged and ran once."""
+    """Print the results of one library. Returns whether each job was acknowledged and ran once."""
     added, ran, missing = library.numbers("added"), library.numbers("ran"), library.missing()
     again, failed = ran.total() - len(ran), jobs - len(added)
     print(

@@ -47,7 +47,7 @@ class Address:
 
 
 def carry(near: socket.socket, far: socket.socket) -> None:
-    """Both ways, until one side ends."""
+    """Forward both ways until one side closes."""
     with far:
         for one in (near, far):
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -58,7 +58,7 @@ def carry(near: socket.socket, far: socket.socket) -> None:
 
 
 def pump(source: socket.socket, sink: socket.socket) -> None:
-    """All bytes, until one side ends; then both do."""
+    """Copy bytes until one side closes, then close both."""
     with contextlib.suppress(OSError):
         while data := source.recv(1 << 16):
             sink.sendall(data)

@@ -39,7 +39,7 @@ def install() -> None:
 
 @dataclass
 class Library:
-    """One at work. Its worker is started again when it ends, as a supervisor does."""
+    """A running library. Its worker is restarted when it exits, as by a supervisor."""
 
     name: str
     directory: Path

@@ -188,7 +188,7 @@ def test_silent_clients_do_not_hold_up_the_end():
         running = AdminServer(FixedReport(), "127.0.0.1", 0)
         for _ in range(2 * server_module.AT_A_TIME):
             stack.enter_context(socket.create_connection((running.host, running.port)))
-        time.sleep(0.3)  # until the places are taken, and the next one waits for one
+        time.sleep(0.3)  # until all slots are taken, and the next client has to wait
         begin = time.monotonic()
         running.close()
         assert time.monotonic() - begin < server_module.REQUEST_S / 2

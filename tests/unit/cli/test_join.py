@@ -92,7 +92,7 @@ def test_what_concerns_one_machine_alone_is_not_taken_over(cluster, tmp_path):
 
 
 def test_settings_of_one_machine_are_never_taken_over_from_an_invitation(cluster, tmp_path):
-    """A member of another build may; whether this machine syncs is for its operator to say."""
+    """Another build may send them, but only this machine's operator decides whether it syncs."""
     told = invitation_json(cluster.settings)
     told["config"] |= {"fsync": "never", "insecure": True}
     cluster.server._server.control._cluster = lambda: told
@@ -347,7 +347,7 @@ def test_a_returning_member_waits_for_the_group_without_a_time_limit(cluster):
 
 
 def test_an_answer_that_makes_no_sense_is_no_membership(cluster, joins, monkeypatch):
-    """A member of another make, or a defect: whatever it is, this host has not joined, and says so."""
+    """Whether the cause is another implementation or a bug, this host has not joined and says so."""
     monkeypatch.setattr(MemberControl, "members", lambda self: {"members": "none"})
     engine = Newcomer(cluster.engine)
     engine.failures = [Timeout("no quorum")]

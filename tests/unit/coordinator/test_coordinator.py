@@ -183,7 +183,7 @@ def test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_l
 
 
 def test_no_lease_without_a_quorum():
-    """An index of 0 is an engine's word for: answered without a commit."""
+    """An engine returns index 0 for an answer without a commit."""
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     engine.propose = lambda data, *, timeout=None: ProposalResult(0, engine.term, b"cached")

@@ -1,4 +1,4 @@
-"""Everything in the tables is reckoned from the group's date; no machine's wall clock matters."""
+"""Tables use the group's date throughout. No machine's wall clock matters."""
 
 import time
 
@@ -13,7 +13,7 @@ THEN = 1_900_000_000
 
 
 class DatedSpace(MemorySpace):
-    """A space that knows the group's date, by which its keys end."""
+    """A space that knows the group's date and expires its keys by it."""
 
     now = float(THEN)
     expires = True

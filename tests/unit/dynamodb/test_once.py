@@ -1,4 +1,4 @@
-"""What an SDK sends again by itself is carried out once; writes that meet are carried out one after the other."""
+"""A request that an SDK retries takes effect once. Concurrent writes take effect one after the other."""
 
 import asyncio
 import json
@@ -183,7 +183,7 @@ def large(**more):
 
 
 def kept_bytes(db) -> int:
-    """What answers take."""
+    """The space that stored answers take."""
     start = deduplication.INVOCATIONS.start
     return sum(len(value) for _, value in db.run(db.space.read(lambda reader: list(reader.items(start, b"B")))))
 

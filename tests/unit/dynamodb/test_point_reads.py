@@ -1,4 +1,4 @@
-"""The compiled short way of GetItem: what it answers is what the general way answers, and the rest it leaves alone."""
+"""The compiled fast path of GetItem answers as the general path does, or leaves the request to it."""
 
 import json
 
@@ -57,7 +57,7 @@ def request(body, *headers, target="GetItem", length=None):
 
 
 def both(db, data):
-    """What the short way says, and what the general way writes."""
+    """The answers of the fast path and of the general path."""
     return db.both_ways(Front(db.service), data)
 
 
@@ -123,7 +123,7 @@ ODD = st.one_of(
 @settings(max_examples=1500)
 @given(plain=PLAIN, strange=st.none() | REQUESTS, odd=st.just({}) | ODD.map(dict), compact=st.booleans())
 def test_no_client_sees_which_way_its_request_went(db, plain, strange, odd, compact):
-    """Fails when the short way accepts what the general way refuses, waits for, or understands differently."""
+    """Fails when the fast path accepts what the general path refuses, waits for, or understands differently."""
     separators = (",", ":") if compact else None
     body = json.dumps(strange or plain, separators=separators, ensure_ascii=compact).encode()
     headers = [odd["header"]] if "header" in odd else []

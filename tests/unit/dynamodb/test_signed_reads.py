@@ -1,4 +1,4 @@
-"""Signed requests on the compiled short way of GetItem: it answers none that the general way would not answer alike."""
+"""Signed requests on the compiled fast path of GetItem: it answers only those that the general path answers alike."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TARGET = "DynamoDB_20120810.GetItem"
 
 
 class Guarded:
-    """Both ways over one verifier, whose caches last from request to request."""
+    """Both paths over one verifier, whose caches last from request to request."""
 
     def __init__(self, db: Database) -> None:
         self.db = db
@@ -31,11 +31,11 @@ class Guarded:
         self.front = Front(db.service, self.verifier)
 
     def both(self, data: bytes) -> tuple[bytes | None, bytes]:
-        """What the short way says, and what the general way writes."""
+        """The answers of the fast path and of the general path."""
         return self.db.both_ways(self.front, data)
 
     def is_let_in(self, data: bytes) -> bool:
-        """Whether the short way answers, which is then the right answer."""
+        """Whether the fast path answers. If it does, the answer must be right."""
         short, general = self.both(data)
         assert short is None or short == general
         assert (short is not None) == general.startswith(b"HTTP/1.1 200")
@@ -158,7 +158,7 @@ def test_a_key_that_is_removed_or_changed_counts_no_more_at_once(guarded):
 
 
 def test_keys_that_take_the_place_of_others_do_so_on_both_ways(guarded):
-    """Fails when a file of access keys that is read again changes the general way alone."""
+    """Fails when reloading the file of access keys affects only the general path."""
     front = Front(guarded.db.service, Verifier(KEYS))
     old, new = signed(), signed(secret="new secret")
     assert front.point_reads.answer(old)
@@ -230,7 +230,7 @@ SECRETS = st.sampled_from([KEYS, KEYS, KEYS, {}, {"AKIDONE": "wrong"}, {"AKIDONE
 @given(how=ODD, cut=st.none() | CUTS, secrets=SECRETS)
 @example(how={}, cut=None, secrets=KEYS)
 def test_no_request_is_let_in_that_the_general_way_refuses(guarded, how, cut, secrets):
-    """Fails when the short way accepts a signature, a header, a clock or a key that the general way does not."""
+    """Fails when the fast path accepts a signature, a header, a clock or a key that the general path does not."""
     guarded.verifier.secrets = dict(secrets)
     data = signed(**how)
     if cut is not None:

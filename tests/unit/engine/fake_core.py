@@ -1,4 +1,4 @@
-"""A host made of lists: what the threads of an engine ask of one."""
+"""A fake host backed by lists, with the calls that an engine's threads make."""
 
 import threading
 import time

@@ -1,4 +1,4 @@
-"""The thread of a state machine written in Python, over a host made of lists."""
+"""The thread of a state machine written in Python, over a fake host."""
 
 import hashlib
 import pickle
@@ -17,7 +17,7 @@ from .fake_core import FakeCore
 
 
 class FakeEdge:
-    """Gives out what it is made with, and writes down what it is told."""
+    """Hands out the items that it was created with, and records the calls that it gets."""
 
     def __init__(self, lifecycle, *work):
         self.lifecycle, self.work, self.told = lifecycle, list(work), []
@@ -57,7 +57,7 @@ class Dumped(Machine):
 
 
 def run(machine, *work, applied=0):
-    """What the host is told."""
+    """The calls that the host receives."""
     lifecycle = Lifecycle(FakeCore(), 1.0)
     edge = FakeEdge(lifecycle, *work)
     checked = CheckedMachine(machine)

@@ -31,7 +31,7 @@ def test_a_file_has_a_secret_a_line(tmp_path):
 
 
 def test_a_byte_order_mark_is_no_part_of_the_secret(tmp_path):
-    """Members of earlier versions took it for one: theirs is accepted, too, so that they can be upgraded one by one."""
+    """Earlier versions included it in the secret. That secret is accepted too, so that rolling upgrades work."""
     secret = new_secret()
     path = tmp_path / "s"
     path.write_text(f"{secret}\r\n", encoding="utf-8-sig")

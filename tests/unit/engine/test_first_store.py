@@ -1,4 +1,4 @@
-"""Directories of the first store become today's: one state on all members, and nothing lost wherever it is cut off."""
+"""Converting directories of the first store: all members reach one state, and an interruption loses nothing."""
 
 from __future__ import annotations
 
@@ -517,7 +517,7 @@ def opened(directory: Path, *, member_id: int = 1) -> NativeEngine:
 
 
 def test_opening_a_member_converts_its_directory(tmp_path, monkeypatch):
-    """Also where that was cut off, and never another member's."""
+    """Also after an interrupted conversion. Another member's directory is never converted."""
     directory = old_directory(tmp_path / "member", [b"", put(b"one", b"1"), put(b"two", b"2")], snapshot=2)
     for moves in (0, 1):
         before = files(directory)

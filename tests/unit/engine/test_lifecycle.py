@@ -1,4 +1,4 @@
-"""One end, however many ask for it, and how."""
+"""An engine shuts down once, however many callers close it and however they do."""
 
 import contextlib
 import linecache

@@ -1,4 +1,4 @@
-"""The event thread, over a host made of lists."""
+"""The event thread, over a fake host."""
 
 import logging
 

@@ -35,7 +35,7 @@ def test_at_the_same_log_index_a_later_start_wins() -> None:
     view = RosterView()
     assert view.set(1, 5, b"127.0.0.1:1")
     assert view.set(1, 5, b"one.example:2", start=3)
-    assert not view.set(1, 5, b"127.0.0.1:3", start=2)  # a copy of its directory, or old news
+    assert not view.set(1, 5, b"127.0.0.1:3", start=2)  # a copy of its directory, or outdated
     assert not view.set(1, 5, b"127.0.0.1:4", start=3)
     assert not view.set(1, 4, b"127.0.0.1:5", start=9)
     assert view.entries() == [(1, 5, 3, "one.example:2")]
@@ -49,7 +49,7 @@ def test_no_peer_overrides_the_own_address_of_a_host() -> None:
     view.set(1, 0, b"127.0.0.1:1")
     assert view.claim(1, 7, b"127.0.0.1:2")
     assert not view.claim(1, 7, b"127.0.0.1:2")
-    assert not view.set(1, 0, b"127.0.0.1:3", start=99)  # a liar, or a living copy of its directory
+    assert not view.set(1, 0, b"127.0.0.1:3", start=99)  # a false claim, or a running copy of its directory
     assert view.set(1, 8, b"127.0.0.1:4")  # the entry that let it in
     assert view.entries() == [(1, 8, 7, "127.0.0.1:2")]
     assert view.set(1, 9, b"")

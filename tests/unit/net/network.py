@@ -130,7 +130,7 @@ class RawPeer:
         return self.ended
 
     def refusal(self, target: Endpoint) -> str | None:
-        """The code that `target` refuses with; the connection must end right behind it."""
+        """The code with which `target` refuses. The connection must close right after it."""
         frames: list[tuple[str, int, bytes]] = []
         pump_until(lambda: frames.extend(self.read_frames()) or self.ended, target)
         ((type, _, payload),) = frames

@@ -333,7 +333,7 @@ def test_a_dialler_that_gave_up_does_not_displace_a_living_connection() -> None:
     one = host()
     given_up = RawPeer.dial(one)
     given_up.send(hello_frame())
-    given_up.close()  # while the host was busy; its end is there before its HELLO is read
+    given_up.close()  # the host is busy, so the connection is closed before its HELLO is read
     alive = RawPeer.shaken(one)
     pump_for(0.02, one)
     assert closed(one, "superseded") == 0

@@ -174,7 +174,7 @@ def test_a_cut_is_no_message() -> None:
     assert other.received() == []
 
 
-# ---- who may speak
+# ---- authentication
 
 
 def test_a_member_with_a_wrong_secret_is_told_so_and_so_are_the_others() -> None:

@@ -1,4 +1,4 @@
-"""How a group begins, and how a member comes back: the rules of the core, one member or a few in one room at a time."""
+"""How a group is founded and how a member comes back: the rules of the core, on one member or a few."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ H33 = 1 << 33
 
 
 class Room:
-    """Members that hear each other at once, with disks that forget nothing unless they are told to."""
+    """Members whose messages arrive at once, with disks that lose nothing unless a test wipes them."""
 
     def __init__(self, *ids: int, voters: tuple[int, ...] = ALL, **options: Any) -> None:
         self.now = NOW

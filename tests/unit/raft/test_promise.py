@@ -138,7 +138,7 @@ def test_a_promise_never_gets_shorter() -> None:
         ({"term": 99}, 0, False),
         ({"from_": 2}, 0, True),  # the holder itself
         ({"release_term": 2}, 0, True),
-        ({"term": 4, "release_term": 2}, 0, False),  # worth one term
+        ({"term": 4, "release_term": 2}, 0, False),  # a release is valid for one term
         ({"term": 3, "release_term": 1}, 0, False),  # of an earlier leader
         ({"term": 4, "release_term": 3}, 0, True),  # a later leader was elected: no earlier lease was left
     ],

@@ -1,4 +1,4 @@
-"""The same requests to a real redis-server and to our commands without a server: what both reply, byte for byte."""
+"""Sends the same requests to a real redis-server and to our commands, and compares the replies byte for byte."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class RawClient:
 
 
 class Beside:
-    """Both at once. `call` compares; `unordered` names commands whose replies are sets, whatever the order."""
+    """Both stores together. `call` compares their replies; `unordered` names commands whose replies are sets."""
 
     def __init__(self, server: RealServer, protocol: int) -> None:
         self.theirs = server.client
@@ -97,12 +97,12 @@ class Beside:
     def call(
         self, *words: bytes, sorted_reply: bool = False, rounded: bool = False, apart: re.Pattern[bytes] | None = None
     ) -> bytes:
-        """Our reply, after it was compared with theirs. `rounded`: a number that clocks have a part in. `apart`: what
-        may be different, as a pattern."""
+        """Our reply, after it was compared with theirs. `rounded`: the reply is a number that depends on the clock.
+        `apart`: a pattern for the parts that may differ."""
         self.history.append(words)
         now_ms = time.time_ns() // 1_000_000
         theirs = self.theirs.call(*words)
-        as_atomic_write = len(self.history) % 3 == 0  # what only reads gives the same reply both ways
+        as_atomic_write = len(self.history) % 3 == 0  # a read gives the same reply on both paths
         ours = self.ours.call(*words, protocol=self.protocol, now_ms=now_ms, as_atomic_write=as_atomic_write)
         if rounded and abs(int(ours[1:]) - int(theirs[1:])) <= 1:
             return ours
@@ -110,7 +110,7 @@ class Beside:
             ours, theirs = apart.sub(b"", ours), apart.sub(b"", theirs)
         same = sorted(split(ours)) == sorted(split(theirs)) if sorted_reply else ours == theirs
         parts = (i for i, pair in enumerate(zip(ours, theirs, strict=False)) if pair[0] != pair[1])
-        at = max(0, next(parts, 0) - 100)  # shown from shortly before they part
+        at = max(0, next(parts, 0) - 100)  # show from shortly before the first difference
         shown = f"  ours   {ours[at : at + 300]!r}\n  theirs {theirs[at : at + 300]!r}"
         assert same, f"{words}\n{shown}\nafter {self.history[-12:]}"
         return ours

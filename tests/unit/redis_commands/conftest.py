@@ -21,5 +21,5 @@ def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealServer
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
 def beside(real_server: RealServer, request: pytest.FixtureRequest) -> Beside:
-    """A store of ours and a redis-server, both empty."""
+    """Our store and a redis-server, both empty."""
     return Beside(real_server, request.param)

@@ -15,7 +15,7 @@ UNITS = [b"m", b"km", b"KM", b"ft", b"mi"]
 
 
 def place(dice: random.Random) -> list[bytes]:
-    """Many around one town, others anywhere: at the poles and where the days meet too."""
+    """Random coordinates: many around one town, others anywhere, including the poles and the date line."""
     if dice.random() < 0.01:
         return dice.choice([[b"181", b"0"], [b"0", b"86"], [b"x", b"0"], [b"0", b""]])
     longitude, latitude = dice.choice(

@@ -51,7 +51,7 @@ def redis() -> RedisByHand:
 
 
 def fill(redis: RedisByHand, kind: str, names: list[bytes]) -> tuple[bytes, ...]:
-    """... and how to scan it."""
+    """Fill a collection of this kind. Returns the command that scans it."""
     for name in names:
         add(redis, kind, name)
     return {"keys": (b"SCAN",), "set": (b"SSCAN", b"c"), "hash": (b"HSCAN", b"c"), "scores": (b"ZSCAN", b"c")}[kind]

@@ -1,4 +1,4 @@
-"""What Redis has no answer to: scripts that pause, that are given up, that want too much, that change their mind."""
+"""Scripts where Redis is no reference: they pause, are abandoned, exceed limits, or change their mind."""
 
 from __future__ import annotations
 

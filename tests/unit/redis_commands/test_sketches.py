@@ -39,7 +39,7 @@ def test_replies_are_those_of_a_real_server(beside: Beside, things: int):
 
 
 def test_values_move_between_both(beside: Beside):
-    """... few things and many: both forms that such a string has."""
+    """With few elements and with many, to cover the sparse and the dense encoding."""
     for count in (3, 400, 50_000):
         beside.call(b"DEL", b"h")
         for begin in range(0, count, 1000):

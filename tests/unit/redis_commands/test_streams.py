@@ -15,7 +15,7 @@ KEYS = [b"a", b"a", b"b", b"none"]
 GROUPS = [b"g", b"g", b"h", b"nobody"]
 CONSUMERS = [b"c1", b"c2", b"c3"]
 INSTANTS = {
-    b"XPENDING": re.compile(rb"(?<=\r\n:)\d+(?=\r\n:)"),  # how long ago, before how often
+    b"XPENDING": re.compile(rb"(?<=\r\n:)\d+(?=\r\n:)"),  # the idle time, which precedes the delivery count
     b"XINFO": re.compile(rb"(?<=idle\r\n:)\d+|(?<=seen-time\r\n:)\d+|(?<=:)\d{13}|radix-tree-\w+\r\n:\d+"),
 }
 
@@ -35,7 +35,7 @@ class Ids:
         return self.dice.choice(strange if self.dice.random() < 0.1 else plain)
 
     def note(self, reply: bytes) -> None:
-        """Of XADD: that id will be asked for."""
+        """Remember the id that XADD returned, so that later commands can use it."""
         if reply[:1] == b"$" and reply != b"$-1\r\n":
             self.given = [*self.given[-30:], reply.split(b"\r\n")[1]]
 

@@ -1,4 +1,4 @@
-"""Whose directory it is: refusals are typed and leave it as it was."""
+"""Ownership of a directory: each refusal has a typed error and leaves the directory unchanged."""
 
 from __future__ import annotations
 

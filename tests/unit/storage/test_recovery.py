@@ -1,4 +1,4 @@
-"""What a start makes of a log that is torn, damaged, recycled, foreign or of another time."""
+"""Recovery of a log that is torn, damaged, recycled, foreign or of another version."""
 
 from __future__ import annotations
 

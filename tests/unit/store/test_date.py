@@ -1,4 +1,4 @@
-"""The group's date: Unix time as clients see it, apart from the time that everything lasts by."""
+"""The group's date: Unix time as clients see it. It is separate from the group's time, which measures TTLs."""
 
 from __future__ import annotations
 

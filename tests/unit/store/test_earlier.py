@@ -13,7 +13,7 @@ LED, CONFIRMED, SETTLED = range(3)
 
 
 def filled():
-    """Three keys, one of which ends in a minute; and when that is."""
+    """Three keys, one of which expires in a minute, and the time of that expiry."""
     machine = KeyValueMachine(seed=(1, 2))
     machine.apply(commands.set_many({b"a": b"1", b"b": b"2"}))
     before = machine.date_ms()

@@ -1,4 +1,4 @@
-"""Reads by the lease as one compiled call: what they answer, and what they leave to the general way."""
+"""Lease reads as one compiled call: what they answer, and what they leave to the general path."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ GENERAL = "the general way"
 
 
 class Reads(LeaseReads):
-    """As a `KeyValue`, whose general way only says that it was taken."""
+    """Like a `KeyValue`, but its general path only reports that it was taken."""
 
     def __init__(self) -> None:
         self.lease = Lease()

@@ -1,4 +1,4 @@
-"""What a store takes: little for each key, no more after long than after a while, and nothing that it has not got."""
+"""Memory use of a store: little for each key, no growth over time, and never more than it has available."""
 
 from __future__ import annotations
 

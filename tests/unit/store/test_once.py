@@ -1,4 +1,4 @@
-"""Requests that are carried out once, however often and in whichever order their copies arrive."""
+"""Deduplication: a request takes effect once, however often and in whatever order its copies arrive."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_copy_that_comes_after_its_outcome_was_learnt_does_nothing(group):
 
 
 def test_a_copy_is_not_judged_anew_after_a_later_request_of_its_line_took_effect(group):
-    """What changed nothing leaves nothing, and would see what its connection asked for after it."""
+    """A request that changed nothing leaves no record. Run again, it would see later requests of its connection."""
     push, look, drop = (command(words.split()) for words in (b"RPUSH q a", b"LRANGE q 0 9", b"DEL q"))
     first = in_line(1, 0)
     assert group.ask(1, in_line(1, 3), first, push) == 1

@@ -109,7 +109,7 @@ class Group:
         value = member.machine.get(key, True)
         item = member.store.committed().get((0, key))
         if value is not None and item is not None and item[1] <= member.clock_ms:
-            answer = self.evaluate(key, write=False)  # by this clock alone it has ended: the leader settles it
+            answer = self.evaluate(key, write=False)  # it has expired by this clock alone, so the leader decides
             self.commit(len(self.log))
             value = answer.value
         assert value not in self.gone, "a read has shown what had ended"

@@ -16,7 +16,7 @@ def write(name: str, number: int) -> None:
 
 
 def add(enqueue) -> None:
-    """Add as many jobs as the command line says, evenly over its seconds. What fails is told, and not tried again."""
+    """Add as many jobs as the command line says, evenly over its seconds. Failures are reported, not retried."""
     jobs, seconds = int(sys.argv[2]), float(sys.argv[3])
     began = time.monotonic()
     for number in range(jobs):
