@@ -63,7 +63,7 @@ def both(db, data):
 
 @pytest.mark.parametrize(("table", "item"), [(name, item) for name, items in ITEMS.items() for item in items])
 @pytest.mark.parametrize("spaces", [True, False])
-def test_a_whole_item_by_its_key_takes_the_short_way(db, table, item, spaces):
+def test_a_whole_item_by_its_key_takes_the_fast_path(db, table, item, spaces):
     key = {name: item[name] for name in TABLES[table]["kinds"]}
     for members in ({}, {"ConsistentRead": True}, {"ConsistentRead": False}):
         body = json.dumps({"TableName": table, "Key": key} | members, separators=None if spaces else (",", ":"))
@@ -72,7 +72,7 @@ def test_a_whole_item_by_its_key_takes_the_short_way(db, table, item, spaces):
         assert short == (None if table == "by-bytes" else general)
 
 
-def test_an_item_that_is_not_there_takes_it_too(db):
+def test_a_missing_item_takes_the_fast_path_too(db):
     short, general = both(db, request(b'{"Key": {"p": {"S": "nobody"}}, "TableName": "by-text"}'))
     assert short == general
     assert general.endswith(b"\r\n\r\n{}")
@@ -122,7 +122,7 @@ ODD = st.one_of(
 
 @settings(max_examples=1500)
 @given(plain=PLAIN, strange=st.none() | REQUESTS, odd=st.just({}) | ODD.map(dict), compact=st.booleans())
-def test_no_client_sees_which_way_its_request_went(db, plain, strange, odd, compact):
+def test_no_client_sees_which_path_its_request_took(db, plain, strange, odd, compact):
     """Fails when the fast path accepts what the general path refuses, waits for, or understands differently."""
     separators = (",", ":") if compact else None
     body = json.dumps(strange or plain, separators=separators, ensure_ascii=compact).encode()

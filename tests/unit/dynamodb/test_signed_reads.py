@@ -111,7 +111,7 @@ def signed(
         {"names": ("host",), "after": [("User-Agent", "aws  sdk")]},
     ],
 )
-def test_what_sdks_sign_takes_the_short_way(guarded, how):
+def test_requests_signed_by_sdks_take_the_fast_path(guarded, how):
     """Twice: the second is checked with what was kept of the first."""
     assert guarded.is_let_in(signed(**how))
     assert guarded.is_let_in(signed(**how))
@@ -157,7 +157,7 @@ def test_a_key_that_is_removed_or_changed_counts_no_more_at_once(guarded):
     assert (guarded.is_let_in(old), guarded.is_let_in(new)) == (True, False)
 
 
-def test_keys_that_take_the_place_of_others_do_so_on_both_ways(guarded):
+def test_replaced_access_keys_take_effect_on_both_paths(guarded):
     """Fails when reloading the file of access keys affects only the general path."""
     front = Front(guarded.db.service, Verifier(KEYS))
     old, new = signed(), signed(secret="new secret")
@@ -229,7 +229,7 @@ SECRETS = st.sampled_from([KEYS, KEYS, KEYS, {}, {"AKIDONE": "wrong"}, {"AKIDONE
 @settings(max_examples=1500)
 @given(how=ODD, cut=st.none() | CUTS, secrets=SECRETS)
 @example(how={}, cut=None, secrets=KEYS)
-def test_no_request_is_let_in_that_the_general_way_refuses(guarded, how, cut, secrets):
+def test_the_fast_path_accepts_no_request_that_the_general_path_refuses(guarded, how, cut, secrets):
     """Fails when the fast path accepts a signature, a header, a clock or a key that the general path does not."""
     guarded.verifier.secrets = dict(secrets)
     data = signed(**how)
