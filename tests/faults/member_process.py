@@ -14,7 +14,7 @@ process id, and whether this build compares a lease's expiry with the clock at a
     {"op": "transfer", "target"}                                        hand leadership over
     {"op": "change", "changes": [{"change", "id", "address"}]}          change the group, as one
     {"op": "replace", "member"}                                         a voter that lost its disk
-    {"op": "group"}; {"op": "snapshot"}                                 who belongs to it; take a snapshot
+    {"op": "group"}; {"op": "snapshot"}                                 list its members; take a snapshot
     {"op": "campaign"}                                                  ask the core to stand for election
     {"op": "hold_gil", "seconds"}; {"op": "garbage", "seconds"}         disturb the member's process
     {"op": "fault", ...}                                                the disk of this process, see `storage_fault`
