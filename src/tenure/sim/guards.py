@@ -70,7 +70,7 @@ HAZARDS: dict[str, Elsewhere] = {
         "copied directories give two members one identity",
         "concerns the handshake between hosts, below the simulated network",
         (
-            f"{_HOSTILE}test_h28_a_copied_directory_is_refused_while_the_original_lives",
+            f"{_HOSTILE}test_h28_a_copied_directory_is_refused_while_the_original_runs",
             f"{_HOSTILE}test_h28_a_later_start_supersedes_and_the_earlier_one_stays_out",
         ),
     ),
@@ -125,7 +125,7 @@ HAZARDS |= {
     "S10": Elsewhere(
         "a key that was reported as expired comes back",
         "needs control over each member's clock, which only the unit tests have",
-        (f"{_STORE}test_time.py::test_what_has_ended_stays_ended_in_a_group",),
+        (f"{_STORE}test_time.py::test_an_expired_key_stays_expired_in_a_group",),
     ),
     "S12": Elsewhere(
         "a blocked request is served twice or lost when leadership moves",
@@ -153,7 +153,7 @@ HAZARDS |= {
     "S17": Elsewhere(
         "elapsed time is lost when all processes restart, or all machines were off",
         "nothing to switch off: what is lost then is what the directory and the wall clocks know",
-        ("tests/simulation/test_group_time.py::test_s17_no_time_is_lost_that_nobody_counted",),
+        ("tests/simulation/test_group_time.py::test_s17_idle_time_and_downtime_count_towards_the_group_time",),
     ),
     "S18": Elsewhere(
         "something in the store depends on one machine's wall clock",
