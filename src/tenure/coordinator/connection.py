@@ -11,6 +11,7 @@ from weakref import WeakSet
 
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import ReplyError
+from tenure.coordinator.signals import is_from_signal_handler
 
 if TYPE_CHECKING:
     import ssl
@@ -136,9 +137,9 @@ class Connection:
         while True:
             try:
                 size = self._socket.recv_into(room)
-            except TimeoutError:
+            except TimeoutError as error:
                 left = self._deadline - now_s()
-                if left <= 0:
+                if left <= 0 or is_from_signal_handler(error):
                     raise
                 self._socket.settimeout(min(left, POLL_S))
                 continue

@@ -32,6 +32,7 @@ from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
 from tenure.coordinator.sessions import REPEATED_S, Session
+from tenure.coordinator.signals import is_from_signal_handler
 from tenure.engine.addresses import dialled
 from tenure.engine.protocol import ProposalResult
 from tenure.errors import (
@@ -234,12 +235,13 @@ class Remote(CommandReads):
         for address in self._addresses:
             if (left := deadline - now_s()) <= 0:
                 break
-            with (
-                contextlib.suppress(OSError, ValueError, ReplyError),
-                contextlib.closing(Connection(address, self._password, self._tls, left)) as connection,
-            ):
-                if found := NO_LEADER_REASON.search(connection.ask([b"INFO", b"replication"], left)):
-                    return f"; {found[1].decode(errors='replace')}"
+            try:
+                with contextlib.closing(Connection(address, self._password, self._tls, left)) as connection:
+                    if found := NO_LEADER_REASON.search(connection.ask([b"INFO", b"replication"], left)):
+                        return f"; {found[1].decode(errors='replace')}"
+            except (OSError, ValueError, ReplyError) as error:
+                if is_from_signal_handler(error):
+                    raise
         return ""
 
     # ---- connections
@@ -324,15 +326,12 @@ class Remote(CommandReads):
             raise told(text) from refused
         except ssl.SSLCertVerificationError as untrusted:
             raise CredentialsError(f"the certificate of the member is not trusted: {untrusted}") from untrusted
-        except (OSError, ValueError) as broken:  # ValueError: the reply is malformed
-            if connection is None:
-                raise NotDoneError from broken
-            connection.close()
-            raise OutcomeUnknown from broken
-        except BaseException:  # Ctrl-C or a signal handler's exception: tell the member that the caller left
+        except BaseException as error:
             if connection is not None:
-                connection.close()
-            raise
+                connection.close()  # after Ctrl-C, this tells the member that the caller left
+            if not isinstance(error, OSError | ValueError) or is_from_signal_handler(error):  # ValueError: a bad reply
+                raise
+            raise (NotDoneError if connection is None else OutcomeUnknown) from error
         self._put_back(own, connection)
         return reply
 

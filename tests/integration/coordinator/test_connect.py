@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import math
 import pickle
+import signal
 import socket
 import ssl
 import threading
@@ -62,6 +63,31 @@ def test_every_call_of_a_single_key(cluster, kv):
     assert kv.delete("a", "none") == 1
     with pytest.raises(InvalidArgument, match="not a number"):
         kv.increment("k")
+
+
+def gives_up(*_):
+    raise TimeoutError("timed out")  # a socket's own words
+
+
+def raises_deeper(number, frame):
+    int("timed out")
+
+
+@pytest.mark.parametrize(("handler", "kind"), [(gives_up, TimeoutError), (raises_deeper, ValueError)])
+def test_the_exception_of_a_signal_handler_ends_a_call(cluster, kv, handler, kind):
+    alarm = threading.Timer(0.3, signal.pthread_kill, (threading.main_thread().ident, signal.SIGUSR1))
+    before = signal.signal(signal.SIGUSR1, handler)
+    try:
+        with cluster.leader.lock("job", ttl=100):
+            alarm.start()
+            with pytest.raises(kind, match="timed out") as caught, kv.lock("job", timeout=10):
+                pass
+    finally:
+        alarm.join()
+        signal.signal(signal.SIGUSR1, before)
+    assert type(caught.value) is kind
+    with kv.lock("job", timeout=5):  # the call has left the queue, and the connection still serves
+        assert kv.increment("after") == 1
 
 
 def test_listings_and_snapshots(kv):

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from tenure._host.local_front import GIVE_UP, exchange
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.sharing.descriptors import hang_up
+from tenure.coordinator.signals import is_from_signal_handler
 from tenure.engine.greenlets import gevent_monkey
 from tenure.engine.outcome import Code
 
@@ -99,7 +100,7 @@ class Channel(Frames):
                 reply = self._wait(grace, lambda: False)
             self.broken = reply is None
         except OSError as error:
-            if error.errno is None:  # not the socket's: a signal handler has raised it, such as an alarm's TimeoutError
+            if is_from_signal_handler(error):
                 raise
             return failure
         finally:
