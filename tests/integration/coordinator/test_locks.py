@@ -195,6 +195,21 @@ def test_a_lock_that_is_granted_as_its_waiter_is_cancelled_is_given_back(store):
     asyncio.run(use())
 
 
+def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
+    served = []
+
+    def wait_for_it(number):
+        with (store if number % 2 else cluster.leader).lock("in order", ttl=TTL_S, timeout=SOON_S):
+            served.append(number)
+
+    until(lambda: waiting(cluster) == 0)
+    with ThreadPoolExecutor(6) as pool, cluster.leader.lock("in order", ttl=TTL_S):
+        for number in range(6):
+            pool.submit(wait_for_it, number)
+            until(lambda arrived=number + 1: waiting(cluster) == arrived)
+    assert served == list(range(6))
+
+
 def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
     with tenure.connect(follower(cluster)) as holder, ThreadPoolExecutor(1) as pool:
         with holder.lock("nightly", ttl=TTL_S):
