@@ -8,6 +8,7 @@ back to or stops sending work.
 from __future__ import annotations
 
 import logging
+import sys
 import time
 from typing import TYPE_CHECKING
 
@@ -62,7 +63,7 @@ class ApplyPump:
         """The body of the thread."""
         while not self._lifecycle.stopped:
             try:
-                work = self._edge.next_work(slice_end_ns(self._lifecycle))
+                work = self._edge.next_work(slice_end_ns(self._lifecycle), min(self._machine.max_batch, sys.maxsize))
                 if work is None:
                     self._hash(self._applied)
                 elif not self._do(*work):

@@ -127,9 +127,10 @@ class Batches(Counter):
     def __init__(self):
         super().__init__()
         self.batches = 0
+        self.may_apply = threading.Event()
 
     def apply(self, batch):
-        time.sleep(0.005)
+        self.may_apply.wait(60)
         self.batches += 1
         return super().apply(batch)
 
@@ -139,15 +140,21 @@ class Singles(Batches):
 
 
 def test_commands_that_come_together_are_applied_together_where_a_machine_says_so(member):
-    async def propose(engine, count):
-        await asyncio.gather(*(engine.aio.propose(b"x", timeout=60) for _ in range(count)))
+    async def propose(engine, machine, count):
+        """The machine is held up until all commands are committed, so that the scheduler decides nothing."""
+        last = engine.status().last_index + count
+        proposed = asyncio.gather(*(engine.aio.propose(b"x", timeout=60) for _ in range(count)))
+        while engine.status().commit_index < last and not proposed.done():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        machine.may_apply.set()
+        await proposed
 
     with leading(member(batches := Batches())) as engine:
-        asyncio.run(propose(engine, 600))
+        asyncio.run(propose(engine, batches, 600))
     assert batches.count == 600
-    assert batches.batches < 100
+    assert batches.batches < 10
     with leading(member(singles := Singles(), id=2)) as engine:
-        asyncio.run(propose(engine, 60))
+        asyncio.run(propose(engine, singles, 60))
     assert singles.batches == singles.count == 60
 
 

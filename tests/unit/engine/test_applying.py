@@ -22,7 +22,7 @@ class FakeEdge:
     def __init__(self, lifecycle, *work):
         self.lifecycle, self.work, self.told = lifecycle, list(work), []
 
-    def next_work(self, deadline_ns):
+    def next_work(self, deadline_ns, enough):
         self.lifecycle.stopped = len(self.work) <= 1
         return self.work.pop(0) if self.work else None
 

@@ -24,8 +24,10 @@ cdef class MachineEdge:
     cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
     cdef uint64_t first_term
     cdef uint32_t generation        # of the batch that was taken last
+    cdef ApplyBatch* ahead          # taken from the queue, but not handed out yet
     cdef bint raised                # the rest of this generation is ignored
 
     cdef ApplyBatch* pop(self) noexcept
+    cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1
     cdef Submission* prepare(self, int kind, uint64_t argument) except NULL
     cdef int submit(self, Submission* submission) except -1

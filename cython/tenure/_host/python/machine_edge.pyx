@@ -15,17 +15,20 @@ from libcpp.atomic cimport memory_order_acquire
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.wakeup cimport wakeup_wait
-from tenure._host.member cimport BATCH_DUMP, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch
+from tenure._host.member cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch
 from tenure._host.python.host_core cimport HostCore
 from tenure._host.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
 from tenure._host.submissions cimport (
     SUBMIT_APPLIED, SUBMIT_DUMPED, SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
 )
-from tenure._raft.types cimport Entry
+from tenure._raft.types cimport Entry, entry_bytes
 from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
 from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot_read, snapshot_source_close
 
 from tenure.errors import InvalidArgument
+
+cdef enum:
+    GATHERED_BYTES = 1 << 20    # commands are copied for Python
 
 ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
 
@@ -117,6 +120,20 @@ cdef Blob* blob_of(bytes data) except NULL:
     return blob
 
 
+cdef size_t append_entries(const ApplyBatch* batch, list entries) except? 0:
+    """Returns the size of their commands."""
+    cdef const Entry* entry
+    cdef size_t i, size = 0
+    for i in range(batch.entries.size):
+        entry = &batch.entries.data[i]
+        size += entry_bytes(entry)
+        entries.append((
+            entry.index, entry.term, entry.kind,
+            None if entry.data == NULL else PyBytes_FromStringAndSize(entry.data.bytes(), entry.data.size),
+        ))
+    return size
+
+
 @cython.final
 cdef class MachineEdge:
     """The thread's side of a host whose state machine is written in Python."""
@@ -127,6 +144,9 @@ cdef class MachineEdge:
         self.place = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
         self.first_term = core.member.snapshots.latest.term
+
+    def __dealloc__(self):
+        apply_batch_free(self.ahead)
 
     def start_with(self) -> tuple | None:
         """The snapshot that this member begins with, if there is any: its index, and its pieces."""
@@ -140,21 +160,33 @@ cdef class MachineEdge:
         """The next batch of the current generation."""
         cdef ApplyBatch* batch
         while True:
-            batch = <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
+            batch = self.ahead if self.ahead != NULL else <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
+            self.ahead = NULL
             if batch == NULL or batch.generation != self.generation or not self.raised:
                 return batch
             apply_batch_free(batch)
 
-    def next_work(self, int64_t deadline_ns) -> tuple | None:
+    cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1:
+        """Append the entries of `batch`, and of the batches that wait behind it until there are `enough`."""
+        cdef size_t size = append_entries(batch, entries)
+        while <size_t>len(entries) < enough and size < GATHERED_BYTES:
+            self.ahead = self.pop()
+            if self.ahead == NULL or self.ahead.kind != BATCH_ENTRIES or self.ahead.generation != self.generation:
+                break
+            size += append_entries(self.ahead, entries)
+            apply_batch_free(self.ahead)
+            self.ahead = NULL
+        return 0
+
+    def next_work(self, int64_t deadline_ns, size_t enough=1) -> tuple | None:
         """(kind, what to do); None when the deadline passed or the host closed.
 
         ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is skipped.
+            Batches that have piled up are joined until there are `enough` entries.
         DUMP: None. RESTORE: (index, term, whether it is a rollback); index 0: the initial state.
         """
         cdef ApplyBatch* batch = self.pop()
         cdef list entries = []
-        cdef Entry* entry
-        cdef size_t i
         if batch == NULL:
             with nogil:
                 wakeup_wait(&self.core.host.shared.applies_wakeup, deadline_ns)
@@ -169,12 +201,7 @@ cdef class MachineEdge:
                 return DUMP, None
             if batch.kind == BATCH_RESTORE:
                 return RESTORE, (batch.index, batch.term, bool(batch.back))
-            for i in range(batch.entries.size):
-                entry = &batch.entries.data[i]
-                entries.append((
-                    entry.index, entry.term, entry.kind,
-                    None if entry.data == NULL else PyBytes_FromStringAndSize(entry.data.bytes(), entry.data.size),
-                ))
+            self.gather(batch, entries, enough)
             return ENTRIES, entries
         finally:
             apply_batch_free(batch)
