@@ -85,7 +85,7 @@ def measure_rounds(
     series = all_series(cores)
     ours, theirs = [Rounds() for _ in series], [Rounds() for _ in series]
 
-    def one_turn(order: Sequence[int], *, keep: bool) -> None:
+    def one_turn(order: Sequence[int], *, keep: bool, ours_first: bool = False) -> None:
         for i in order:
             one = series[i]
             count = reads if "read" in one.method else writes
@@ -93,7 +93,7 @@ def measure_rounds(
                 (bare.processes, partial(getattr(bare, one.method), count), theirs[i]),
                 (live.processes, partial(live.on_leader, one.method, count), ours[i]),
             ]
-            for processes, call, into in candidates:
+            for processes, call, into in reversed(candidates) if ours_first else candidates:
                 one.where.apply(processes)
                 timings = call()
                 if keep:
@@ -106,7 +106,8 @@ def measure_rounds(
         if turn >= 2 and time.monotonic() > end:
             break
         first = turn % len(series)
-        one_turn([*indexes[first:], *indexes[:first]], keep=True)  # vary the order between turns
+        # A disk with a quota stalls the candidate that comes second, so both orders vary between turns.
+        one_turn([*indexes[first:], *indexes[:first]], keep=True, ours_first=turn % 2 == 1)
         step()
     for processes in (live.processes, bare.processes):
         placement.anywhere(cores, 3).apply(processes)
@@ -126,13 +127,13 @@ def judged(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
     for label, fraction, goal, floor in series.points:
         yield Finding(
             f"{series.name} {label}{series.suffix}",
-            ours.median_of(fraction) / 1e3,
+            ours.percentile(fraction) / 1e3,
             "us",
-            reference=theirs.median_of(fraction) / 1e3,
+            reference=theirs.percentile(fraction) / 1e3,
             reference_name="skeleton",
             goal=ratio_at_most(goal) if series.judged else None,
             floor=ratio_at_most(floor) if series.judged and floor is not None else None,
             samples=summarize(ours.all()),
             reference_samples=summarize(theirs.all()),
-            note=f"median of {len(ours)} rounds; both callers {caller}; cores: {series.where.name}",
+            note=f"{len(ours)} rounds; both callers {caller}; cores: {series.where.name}",
         )

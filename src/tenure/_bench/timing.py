@@ -84,6 +84,15 @@ class Rounds:
         """The median of the rounds' percentiles: one slow second of the machine moves one round."""
         return median(percentile(sorted(values), fraction) for values in self._rounds)
 
+    def percentile(self, fraction: float) -> float:
+        """As `median_of` if every round has ten timings above that percentile, else the percentile of all timings.
+
+        The p99 of a hundred timings is their maximum, which says only whether the round met a stall.
+        """
+        if min(map(len, self._rounds)) * (1 - fraction) >= 10:
+            return self.median_of(fraction)
+        return percentile(sorted(self.all()), fraction)
+
     def all(self) -> array[int]:
         """Every timing."""
         together = array("q")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 import time
+from array import array
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from tenure._bench.load import Commands, apply_all, evaluated
 from tenure._bench.processes import Remote, RemoteFailure
 from tenure._bench.results import Finding, Goal, found_in_turns
 from tenure._bench.skeleton import READ, SkeletonHost
-from tenure._bench.timing import in_turns, percentile, processor_seconds, summarize
+from tenure._bench.timing import Rounds, in_turns, percentile, processor_seconds, summarize
 from tenure._store.machine import KeyValueMachine
 
 
@@ -167,6 +168,14 @@ def test_distinct_commands_have_distinct_keys(count):
     machine = KeyValueMachine()
     assert apply_all(machine, evaluated(count, value_bytes=8, key_space=count + 3, distinct=True)) > 0
     assert machine.count() == count
+
+
+def test_one_stall_in_a_short_round_is_not_its_p99():
+    rounds = Rounds()
+    for turn in range(20):
+        rounds.add(array("q", [400 + turn] * 98 + [12_000 if turn < 12 else 500]))
+    assert rounds.percentile(0.99) == 500
+    assert rounds.percentile(0.5) == 409.5
 
 
 def test_commands_are_a_function_of_their_seed():
