@@ -48,7 +48,7 @@ from setuptools.errors import CompileError
 from setuptools.modified import newer_group
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from multiprocessing.synchronize import Semaphore
 
     from Cython.Compiler.Main import CompilationOptions, Context
 
@@ -58,7 +58,7 @@ PACKAGES = Path("src")
 GENERATED = Path("build/cython")
 PROOF_SOURCES = GENERATED / "proof"
 TRANSLATED = Path(os.environ.get("CYTHON_CACHE_DIR") or "build/translated")
-PRECOMPILED = SOURCES / "precompiled.hpp"
+PRECOMPILED = "precompiled.hpp"  # for the modules of its folder, and of those below that have none
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
 RAFT_DRIVERS = SOURCES / "tenure" / "_dev" / "raft"
@@ -71,7 +71,10 @@ UNSUPPORTED = (
 COMPILE = [
     "-std=c++17",
     "-O2",
-    "-g1",
+    "-g0",
+    "-fno-plt",  # a call into libc touches one page less
+    # What Cython marks like this runs once, at import. Optimizing it took a tenth of the build.
+    '-DCYTHON_SMALL_CODE=__attribute__((cold, optimize("O0")))',
     "-fno-strict-aliasing",
     "-fvisibility=hidden",
     "-Wall",
@@ -115,6 +118,7 @@ STAGE_NAMES = dict.fromkeys(
     ("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
 )
 CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.]+))", re.MULTILINE)
+LIBRARY_CIMPORT = re.compile(r"^from ((?:libc|libcpp|posix)\.\w+) cimport", re.MULTILINE)
 INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"(tenure/[^"]+)"')
 TELL_S = 15.0
 
@@ -258,6 +262,7 @@ class Translation:
         self.target = GENERATED / "cpp" / self.source.with_suffix(".cpp")
         declarations = (path.with_suffix("").parts for path in self.inputs if path.suffix == ".pxd")
         self.cimports = {".".join(parts[parts.index("tenure") :]) for parts in declarations}
+        self.cimports.update(LIBRARY_CIMPORT.findall(self.source.read_text("utf-8")))
         digest = hashlib.sha256(repr((self.name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
         for path in self.inputs:
             if path.suffix != ".hpp":
@@ -294,51 +299,62 @@ def cython_options(target: Path | None = None) -> CompilationOptions:
     )
 
 
-def run_forked(*calls: Callable[[], None]) -> bool:
-    """Run each call in a child process, all at once. Returns whether all succeeded."""
-    # Not a pool: pip runs this file with `exec`, so its functions cannot be pickled.
-    children = [multiprocessing.get_context("fork").Process(target=call) for call in calls]
-    for child in children:
-        child.start()
-    for child in children:
-        child.join()
-    return not any(child.exitcode for child in children)
-
-
 def translate(work: list[Translation]) -> None:
     """Translate modules in this process and its children. Ends the process if Cython reports an error."""
     from Cython.Compiler import Main
 
     gc.disable()  # Cython allocates millions of objects, and each process ends before they matter
     work[0].run()  # the first module makes Cython load what all others need
-    translate_sharing(work[1:], Main.Context.from_options(cython_options()), set())
+    if len(work) > 1:
+        translate_sharing(
+            work[1:],
+            Main.Context.from_options(cython_options()),
+            set(),
+            multiprocessing.get_context("fork").Semaphore(jobs() - 1),
+        )
 
 
-def translate_sharing(work: list[Translation], context: Context, known: set[str]) -> None:
+def translate_sharing(work: list[Translation], context: Context, known: set[str], cores: Semaphore) -> None:
     """Translate modules that all cimport the declarations `known`, which `context` has read.
 
     Most of Cython's time goes into the `.pxd` files, and a translation spoils its context for other modules. So this
     reads a file once and forks for the modules that need it. No module sees a file that it would not read itself.
+    The caller has taken one of `cores` for this process.
     """
-    from Cython.Compiler import Errors
-
-    if len(work) == 1:
-        work[0].run(context)
-        return
-    users = Counter(name for module in work for name in sorted(module.cimports - known))
-    common = [name for name, count in users.items() if count == len(work)]
-    Errors.open_listing_file(None)  # errors go to stderr
-    for name in common:
-        context.find_module(name)
-    if Errors.get_errors_count():
-        sys.exit(1)
-    known = known.union(common)
+    try:
+        if len(work) == 1:
+            work[0].run(context)
+            return
+        known = known | read_common(work, context, known)
+    finally:
+        cores.release()
+    children = []
     while work:
         most_used = Counter(name for module in work for name in sorted(module.cimports - known)).most_common(1)
         part = [module for module in work if most_used[0][0] in module.cimports] if most_used else work[:1]
-        if not run_forked(functools.partial(translate_sharing, part, context, known)):
-            sys.exit(1)
+        cores.acquire(timeout=60)  # a process that was killed never gives its core back
+        children.append(
+            multiprocessing.get_context("fork").Process(target=translate_sharing, args=(part, context, known, cores))
+        )
+        children[-1].start()
         work = [module for module in work if module not in part]
+    for child in children:
+        child.join()
+    if any(child.exitcode for child in children):
+        sys.exit(1)
+
+
+def read_common(work: list[Translation], context: Context, known: set[str]) -> set[str]:
+    """Read the declarations that all these modules cimport. Returns their names."""
+    from Cython.Compiler import Errors
+
+    common = set.intersection(*(module.cimports for module in work)) - known
+    Errors.open_listing_file(None)  # errors go to stderr
+    for name in sorted(common):
+        context.find_module(name)
+    if Errors.get_errors_count():
+        sys.exit(1)
+    return common
 
 
 class Tenure(Distribution):
@@ -364,18 +380,22 @@ class BuildExt(build_ext):
         self.parallel = self.parallel or jobs()
         self.translate_all()
         self.finished, self.told_s = 0, time.monotonic()
-        self.header_lock, self.header_is_compiled = threading.Lock(), False
+        self.header_lock = threading.Lock()
+        self.compiled_headers: set[Path] = set()
         super().run()
 
     def translate_all(self) -> None:
         """Give each module its C++ source, and the files whose change makes it out of date."""
         translations = list(map(Translation, self.extensions))
         work = [translation for translation in translations if not translation.take_from_cache()]
-        shares = [work[first :: jobs()] for first in range(min(jobs(), len(work)))]
-        if shares:
+        if work:
             print(f"translating {len(work)} modules to C++", file=sys.stderr, flush=True)
-        if not run_forked(*(functools.partial(translate, share) for share in shares)):
-            raise CompileError("Cython has failed; its messages are above")
+            # Not a pool: pip runs this file with `exec`, so its functions cannot be pickled.
+            child = multiprocessing.get_context("fork").Process(target=translate, args=(work,))
+            child.start()
+            child.join()
+            if child.exitcode:
+                raise CompileError("Cython has failed; its messages are above")
         for module, translation in zip(self.extensions, translations, strict=True):
             module.sources, module.depends = [str(translation.target)], list(map(str, translation.inputs))
 
@@ -396,19 +416,22 @@ class BuildExt(build_ext):
 
         Every build does this anew, so the result always fits the compiler, the interpreter and the flags.
         """
-        header = Path(self.build_temp) / PRECOMPILED.name
+        folders = Path(*ext.name.split(".")).parents
+        source = next(filter(Path.exists, (SOURCES / folder / PRECOMPILED for folder in folders)))
+        header = Path(self.build_temp) / source
         with self.header_lock:
-            if not self.header_is_compiled:
-                shutil.copy2(PRECOMPILED, header)
+            if header not in self.compiled_headers:
+                header.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(source, header)
                 macros = [macro for macro in ext.define_macros if not macro[0].startswith("TENURE_")]
                 command = [
                     *self.compiler.compiler_so_cxx,
                     *(f"-D{name}={value}" for name, value in macros),
-                    *(f"-I{folder}" for folder in self.include_dirs),
+                    *(f"-I{folder}" for folder in (*ext.include_dirs, *self.include_dirs)),
                     *ext.extra_compile_args,
                 ]
                 subprocess.run([*command, "-x", "c++-header", "-c", header, "-o", f"{header}.gch"], check=True)
-                self.header_is_compiled = True
+                self.compiled_headers.add(header)
         return ["-include", str(header), "-fpch-preprocess"]  # ccache needs the last one
 
     def forget_other_flags(self, ext: Extension) -> None:
