@@ -102,8 +102,15 @@ struct SlabLock {
 inline uint32_t glance(const uint32_t* word) noexcept { return __atomic_load_n(word, __ATOMIC_RELAXED); }
 inline void grow_word(uint32_t* word, uint32_t by) noexcept { __atomic_store_n(word, *word + by, __ATOMIC_RELAXED); }
 
-inline void fetch(const void* at) noexcept { __builtin_prefetch(at); }
-inline void fetch_to_write(const void* at) noexcept { __builtin_prefetch(at, 1); }
+// g++ takes a function that only prefetches for one without effect, and removes its calls. The empty `asm` prevents that.
+inline void fetch(const void* at) noexcept {
+    __builtin_prefetch(at);
+    asm volatile("");
+}
+inline void fetch_to_write(const void* at) noexcept {
+    __builtin_prefetch(at, 1);
+    asm volatile("");
+}
 inline uint64_t swapped64(uint64_t x) noexcept { return __builtin_bswap64(x); }
 inline int highest_bit(uint64_t x) noexcept { return 63 - __builtin_clzll(x); }  // x != 0
 

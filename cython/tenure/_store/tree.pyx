@@ -523,6 +523,8 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         n = node_at(v.base, link[0])
         if n.count < n.room:
             insert_at(n, at, head, item, child, child_count)
+            if depth == 0 and n.level:      # only a split tightens the other nodes, and a root may never split again
+                link[0] = space_place(v.base, tighten(v, n))
             return
         wide = copy_part(v, n, 0, n.count, fitting(n.count + 1))
         retire_node(v, n)
