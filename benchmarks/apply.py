@@ -1,7 +1,7 @@
 """How fast the native state machine applies what a leader has logged, and how fast keys are read from Python.
 
 Each round fills a new store with a million distinct random keys and 64-byte values, an entry each, and reads keys at
-random. The medians of the rounds count. Run `python benchmarks/apply.py`; the goal is 0.8 million entries a second.
+random. The medians of the rounds count. Run `python benchmarks/apply.py`; the goal is 1.3 million entries a second.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from statistics import median
 from tenure._bench import load
 from tenure._store.machine import KeyValueMachine
 
-GOAL = 800_000
+GOAL = 1_300_000
 KEYS, VALUE_BYTES = 1_000_000, 64
 
 
@@ -37,6 +37,7 @@ def measure(rounds: int = 5, keys: int = KEYS) -> dict[str, float]:
         machine = KeyValueMachine()
         note("new keys, entries/s", 1e9 * keys / load.apply_all(machine, new))
         assert machine.count() == keys
+        note("entries that come singly, entries/s", 1e9 * keys / load.apply_all(KeyValueMachine(), new, singly=True))
         hot = KeyValueMachine()
         note("1000 hot keys, entries/s", 1e9 * keys / load.apply_all(hot, few))
         some = [b"key:%012d" % number for number in random.Random(1).sample(range(4 * keys), 100_000)]

@@ -12,7 +12,7 @@ from array import array
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
@@ -21,13 +21,13 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.evaluation cimport EVALUATION_DONE
+from tenure._core.evaluation cimport EVALUATION_DONE, MOST_TOGETHER, Committed
 from tenure._core.fence cimport Fence, fence
 from tenure._core.posix cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
 )
 from tenure._core.queue cimport queue_open, queue_pop_batch, queue_size
-from tenure._core.state_machine cimport NativeMachine, StateMachine
+from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport (
     loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_open,
@@ -376,25 +376,33 @@ def together(
         free(t)
 
 
-def apply_all(NativeMachine machine not None, Commands commands not None) -> int:
-    """Nanoseconds to apply what was `evaluated` to a machine that no host has."""
-    cdef StateMachine* target = &machine.machine
-    cdef Blob* result
-    cdef Blob* command
-    cdef int64_t begin_ns, end_ns
+cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size_t count) noexcept nogil:
+    """Apply `count` entries, of which the first has this index, as a member does when that many are committed."""
+    cdef Committed entries[MOST_TOGETHER]
+    cdef Blob* result = NULL
     cdef size_t i
+    if count == 1:
+        return target.apply(target.self, index, 1, commands[0].bytes(), commands[0].size, &result)
+    for i in range(count):
+        entries[i].index = index + i
+        entries[i].bytes = commands[i].bytes()
+        entries[i].size = commands[i].size
+    return target.evaluation.apply_together(target.self, entries, count, INT64_MAX) == count
+
+
+def apply_all(KeyValueMachine machine not None, Commands commands not None, *, bint singly=False) -> int:
+    """Nanoseconds to apply what was `evaluated` to a machine that no host has: as a backlog, or as entries that come singly."""
+    cdef StateMachine* target = &machine.machine
+    cdef int64_t begin_ns, end_ns
+    cdef size_t at = 0, step = 1 if singly else <size_t>MOST_TOGETHER
     cdef bint applied = True
     if machine.machine.self == NULL:
         raise ValueError("a host runs this machine")
     with nogil:
         begin_ns = clock_monotonic_ns()
-        for i in range(commands.count):
-            result = NULL
-            command = commands.blobs[i]
-            applied = target.apply(target.self, i + 1, 1, command.bytes(), command.size, &result)
-            blob_release(result)
-            if not applied:
-                break
+        while applied and at < commands.count:
+            applied = apply_some(target, commands.blobs + at, at + 1, min(step, commands.count - at))
+            at += step
         end_ns = clock_monotonic_ns()
     if not applied:
         raise MemoryError("the machine cannot go on")

@@ -38,6 +38,12 @@ inline Blob* blob_new(const char* bytes, uint32_t size) noexcept {
     return blob;
 }
 
+// Turns memory from malloc into a blob without copying: it has room for the header, and then the `size` bytes.
+inline Blob* blob_adopt(char* memory, uint32_t size) noexcept {
+    void* trimmed = std::realloc(memory, sizeof(Blob) + size);
+    return new (trimmed != nullptr ? trimmed : memory) Blob{{1}, size};
+}
+
 inline Blob* blob_retain(Blob* blob) noexcept {
     // relaxed: the caller already holds a reference, so nothing has to be ordered by taking another
     if (blob != nullptr) blob->references.fetch_add(1, std::memory_order_relaxed);

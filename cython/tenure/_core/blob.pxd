@@ -8,7 +8,9 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
         const uint32_t size
         char* bytes() noexcept
 
+    const size_t BLOB_HEADER_BYTES "sizeof(tenure::Blob)"
     Blob* blob_new(const char* bytes, uint32_t size) noexcept
+    Blob* blob_adopt(char* memory, uint32_t size) noexcept      # from malloc: BLOB_HEADER_BYTES, then the bytes
     Blob* blob_retain(Blob* blob) noexcept
     void blob_release(Blob* blob) noexcept
 

@@ -20,12 +20,24 @@ cdef enum EvaluationCode:
     EVALUATION_NO_MEMORY = 4    # out of memory for the answer or the changes: nothing was changed
     EVALUATION_TOO_LARGE = 5    # it would make a value above the limit: nothing was changed
 
+cdef enum:
+    MOST_TOGETHER = 64          # entries in one call of `apply_together`
+
+cdef struct Committed:
+    # An entry of the log.
+    uint64_t index
+    const char* bytes
+    uint32_t size
+
 cdef struct Evaluation:
     # Builds differ in what they understand: the highest kind of change that this one knows, 1 to 255.
     uint32_t kinds
     # Every member knows the kinds of changes up to `kinds`, so they may be logged. Until this is called, only the kinds
     # that every build knows are allowed.
     void (*agree)(void* self, uint32_t kinds) noexcept nogil
+    # Applies one or more consecutive entries as `StateMachine.apply` would, but shows readers only the last state. Stops
+    # early at `deadline_ns` (CLOCK_MONOTONIC). Returns how many it applied. 0: nothing changed; apply them one by one.
+    size_t (*apply_together)(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil
     # Whether this build knows everything in an entry. Called when the entry could not be applied.
     bint (*understands)(const void* self, const char* entry, uint32_t size) noexcept nogil
     # Called first. Above `max_bytes` (UINT64_MAX: no limit) the machine refuses to grow. No single value may exceed

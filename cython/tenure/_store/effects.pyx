@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
 
+from tenure._core.blob cimport BLOB_HEADER_BYTES
 from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
 from tenure._store.changes cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH,
@@ -41,7 +42,7 @@ NOTHING.size = 0
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef inline bint room_for(Head* h, uint64_t bytes) noexcept nogil:
-    return h.written == NULL or h.written.reserve(h.written.size + bytes + 8 * NUMBER_BYTES)
+    return h.written == NULL or h.written.reserve(h.written.size + BLOB_HEADER_BYTES + bytes + 8 * NUMBER_BYTES)
 
 
 cdef void begin_atomic_write(Head* h) noexcept nogil:
@@ -52,6 +53,7 @@ cdef void begin_atomic_write(Head* h) noexcept nogil:
     if h.written == NULL:
         return
     if h.written.size == 0:
+        h.written.size = BLOB_HEADER_BYTES
         put_number(h.written, ENTRY_FORMAT)
     put_number(h.written, EFFECT_ATOMIC_WRITE)
     if <uint64_t>h.now_ms > h.versions.head.time_ms:
@@ -569,7 +571,7 @@ cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept no
     if not ready(h, <uint64_t>channel.size + text.size, 0):
         return False
     if h.written != NULL:
-        h.written.data[0] |= ENTRY_TELLS
+        h.written.data[BLOB_HEADER_BYTES] |= ENTRY_TELLS
         put_number(h.written, EFFECT_MESSAGE)
         put_number(h.written, kind)
         put_bytes(h.written, channel)

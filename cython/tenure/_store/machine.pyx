@@ -13,7 +13,9 @@ from libcpp.atomic cimport memory_order_relaxed, memory_order_release
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob
-from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, Evaluation
+from tenure._core.evaluation cimport (
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MOST_TOGETHER, Committed, Evaluation,
+)
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
 from tenure._store.blocked_requests cimport (
     BY_ID, BlockedRequests, WaitedKey, Waiter, blocked_drop, blocked_forget, blocked_name, blocked_name_late, blocked_pass,
@@ -33,9 +35,9 @@ from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
 from tenure._store.store cimport (
-    APPLIED, Listener, date_of, store_apply, store_atomic_write, store_digest, store_entry, store_expire, store_follow,
-    store_follow_date, store_lead, store_listen, store_listen_no_more, store_logged, store_new, store_refused, store_release,
-    store_replaced, store_retain, store_set_clock,
+    APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
+    store_entry_bytes, store_expire, store_follow, store_follow_date, store_lead, store_listen, store_listen_no_more,
+    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.versions cimport Shared, versions_pin, versions_tidy, versions_unpin
@@ -60,7 +62,7 @@ cdef int add_language(LanguageName name, const Language* language) except -1:
 
 # ----------------------------------------------------------------------------------------------------------- applying
 
-cdef uint64_t count_nobody(void* self, uint32_t kind, Key channel) noexcept nogil:
+cdef uint64_t count_none(void* self, uint32_t kind, Key channel) noexcept nogil:
     return 0
 
 
@@ -86,6 +88,18 @@ cdef bint machine_apply(
     if s.versions.committed != before:
         journal_add(journal_of(s), before, s.versions.committed, command, size)
     return True
+
+
+cdef size_t machine_apply_together(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil:
+    cdef Store* s = <Store*>self
+    cdef Journal* journal = journal_of(s)
+    cdef uint64_t versions[MOST_TOGETHER + 1]
+    cdef size_t i
+    versions[0] = s.versions.committed
+    count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
+    for i in range(count):      # only now: a watcher that has heard of a change must be able to read it
+        journal_add(journal, versions[i], versions[i + 1], entries[i].bytes, entries[i].size)
+    return count
 
 
 cdef uint64_t machine_hash(void* self) noexcept nogil:
@@ -268,7 +282,7 @@ cdef Blob* machine_entry(void* self, bint* failed) noexcept nogil:
 
 
 cdef uint64_t machine_entry_bytes(const void* self) noexcept nogil:
-    return (<const Store*>self).entry.size
+    return store_entry_bytes(<const Store*>self)
 
 
 cdef bint machine_logged(void* self, uint64_t index) noexcept nogil:
@@ -281,8 +295,10 @@ cdef void machine_refused(void* self) noexcept nogil:
 
 # --------------------------------------------------------------------------------------------------------- expiry
 
-cdef Item* next_to_end(const Store* s, uint32_t database) noexcept nogil:
+cdef inline Item* next_to_end(const Store* s, uint32_t database) noexcept nogil:
     cdef Cursor c
+    if s.versions.head.databases[database].ends == 0:
+        return NULL
     cursor_first(&c, s.versions.base, s.versions.head.databases[database].ends)
     return cursor_item(&c)
 
@@ -328,6 +344,7 @@ cdef bint machine_tidy(void* self) noexcept nogil:
 cdef Evaluation evaluation
 evaluation.kinds = EFFECT_KINDS - 1
 evaluation.agree = machine_agree
+evaluation.apply_together = machine_apply_together
 evaluation.understands = machine_understands
 evaluation.limit = machine_limit
 evaluation.clock = machine_clock
@@ -383,7 +400,7 @@ cdef class KeyValueMachine(EarlierMachine):
         memset(&listener, 0, sizeof(listener))
         listener.self = self.journal
         listener.tell = hear_nothing
-        listener.count = count_nobody
+        listener.count = count_none
         if self.journal == NULL or not store_listen(store, &listener):
             raise MemoryError("no memory for a store")
         journal_retain(self.journal)

@@ -12,6 +12,7 @@ One thread changes a store. `term` 0: it does not evaluate.
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 
 from tenure._core.blob cimport Blob
+from tenure._core.evaluation cimport Committed
 from tenure._core.vec cimport Vec
 from tenure._store.effects cimport Head
 from tenure._store.node cimport Item, Key, Root
@@ -39,11 +40,11 @@ cdef struct Store:
     Space* space
     Versions* versions
     Head head
-    Vec[char] entry             # the effects of this pass's atomic writes
+    Vec[char] entry             # the effects of this pass's atomic writes, if any, behind room for a blob's header
     uint64_t max_bytes          # above it whatever would grow is refused before it is evaluated
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
-    size_t write_begins_at              # where the current atomic write begins in it
+    size_t write_begins_at      # where the current atomic write begins in it
     uint8_t paused_language     # of the paused request (machine.pyx); 0 = none
     void* paused                # ... and its state, which that language owns
     Deduplication dedup
@@ -69,6 +70,9 @@ cdef void store_release(Store* store) noexcept nogil               # any thread;
 
 # A committed entry, in order. One that was evaluated here, in this term, is only published.
 cdef ApplyCode store_apply(Store* store, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil
+# See `Evaluation.apply_together`. `versions` receives the version after each entry that was applied.
+cdef size_t store_apply_together(
+    Store* store, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil
 cdef uint64_t store_digest(const Store* store) noexcept nogil      # of everything applied so far
 
 # The group's time, by which a reader may find that a key has expired before the state says so. Any thread.
@@ -104,7 +108,9 @@ cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noe
 # Removes an expired key and emits its event. `key` may point into the item. False: there is no room.
 cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
 # What was changed since the last entry, for the log; null when that is nothing (`failed` False) or without memory.
+# Call it once, and then `store_logged` or `store_refused`.
 cdef Blob* store_entry(Store* store, bint* failed) noexcept nogil
+cdef uint64_t store_entry_bytes(const Store* store) noexcept nogil
 # The log accepted the entry at this index. / It refused: all atomic writes since the last accepted entry are undone.
 cdef bint store_logged(Store* store, uint64_t index) noexcept nogil
 cdef void store_refused(Store* store) noexcept nogil

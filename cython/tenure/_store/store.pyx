@@ -6,10 +6,11 @@ that changes nothing uses no version.
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
+from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.blob cimport blob_new
-from tenure._core.clock cimport clock_now_ns, clock_wall_ms
+from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_now_ns, clock_wall_ms
 from tenure._store.blocked_requests cimport blocked_clear
 from tenure._store.changes cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
@@ -41,6 +42,7 @@ cdef extern from *:
     bint let_go(uint32_t* holders) noexcept nogil
 
 cdef enum:
+    LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
     DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
     DATE_PATIENCE_MS = 60000    # ... and for how long, so that a clock that is soon corrected moves nothing
 
@@ -194,6 +196,26 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
     return APPLY_FULL if s.versions.failed else APPLIED
 
 
+cdef size_t store_apply_together(
+        Store* s, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil:
+    """No state between the entries is kept, so a node that several of them change is copied only once."""
+    cdef size_t done = 0, i
+    cdef bint whole = True
+    if s.term != 0:
+        return 0                # a leader has these states already
+    while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
+        whole = effects_apply(&s.head, entries[done].bytes, entries[done].size) == EFFECTS_DONE
+        versions[done] = s.versions.head.version
+        done += 1
+    if not whole or not versions_seal(s.versions, entries[done - 1].index):
+        versions_forget(s.versions, 0)
+        return 0
+    versions_commit(s.versions, entries[done - 1].index)
+    for i in range(done):
+        tell(s, entries[i].bytes, entries[i].size)
+    return done
+
+
 cdef uint64_t store_digest(const Store* s) noexcept nogil:
     # relaxed: the writer's own word
     return state_digest(<const Root*>space_at(s.versions.base, s.versions.shared.published.load(memory_order_relaxed)))
@@ -264,12 +286,19 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     return room
 
 
+cdef uint64_t store_entry_bytes(const Store* s) noexcept nogil:
+    return s.entry.size - BLOB_HEADER_BYTES if s.entry.size else 0
+
+
 cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
     cdef Blob* entry = NULL
-    failed[0] = False
-    if s.entry.size > 1:
-        entry = blob_new(s.entry.data, <uint32_t>s.entry.size)
-        failed[0] = entry == NULL
+    cdef uint32_t size = <uint32_t>store_entry_bytes(s)
+    if size >= LARGE_ENTRY_BYTES:
+        entry = blob_adopt(s.entry.data, size)
+        memset(&s.entry, 0, sizeof(s.entry))
+    elif size:
+        entry = blob_new(s.entry.data + BLOB_HEADER_BYTES, size)
+    failed[0] = size != 0 and entry == NULL
     return entry
 
 

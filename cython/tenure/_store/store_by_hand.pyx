@@ -1,12 +1,13 @@
 """A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories."""
 
 cimport cython
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
+from tenure._core.evaluation cimport MOST_TOGETHER, Committed
 from tenure._core.vec cimport Vec
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MORE, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free, load_new,
@@ -19,8 +20,8 @@ from tenure._store.elements cimport TYPE_STRING, Element, Walk, value_bytes, wal
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
 from tenure._store.store cimport (
-    Store, store_apply, store_changed, store_digest, store_entry, store_follow, store_key, store_lead, store_logged,
-    store_new, store_refused, store_release, store_retain, store_undo, store_atomic_write,
+    Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
+    store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_undo,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next
 from tenure._store.versions cimport Savepoint, versions_pin, versions_tidy, versions_unpin
@@ -215,6 +216,17 @@ cdef class StoreByHand:
     def apply(self, uint64_t index, uint64_t term, bytes entry not None) -> int:
         """0, or why the member must stop."""
         return store_apply(self.store, index, term, entry, <uint64_t>len(entry))
+
+    def apply_together(self, uint64_t first_index, tuple entries not None, int64_t deadline_ns=INT64_MAX) -> int:
+        """Apply consecutive entries in one step. Returns how many were applied."""
+        cdef Committed committed[MOST_TOGETHER]
+        cdef uint64_t versions[MOST_TOGETHER]
+        cdef size_t i, count = min(<size_t>len(entries), <size_t>MOST_TOGETHER)
+        cdef Key entry
+        for i in range(count):
+            entry = key_of(<bytes?>entries[i])
+            committed[i].index, committed[i].bytes, committed[i].size = first_index + i, entry.bytes, entry.size
+        return store_apply_together(self.store, committed, count, deadline_ns, versions) if count else 0
 
     def tidy(self, uint32_t limit=1000) -> bool:
         """Free what was dropped as a whole, in steps; whether more is left."""

@@ -2,8 +2,8 @@ from array import array
 from typing import Any, final
 
 from tenure._core.fence import Fence
-from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import HostCore
+from tenure._store.machine import KeyValueMachine
 
 READ: int
 WRITE: int
@@ -20,6 +20,6 @@ def one_by_one(core: HostCore, kind: int, commands: Commands | None, count: int)
 def together(
     core: HostCore, kind: int, commands: Commands | None, callers: int, duration_ns: int, groups: int = 1
 ) -> dict[str, Any]: ...
-def apply_all(machine: NativeMachine, commands: Commands) -> int: ...
+def apply_all(machine: KeyValueMachine, commands: Commands, *, singly: bool = False) -> int: ...
 def fence_loop_ns(checked: Fence, count: int) -> tuple[int, int]: ...
 def clock_loop_ns(count: int) -> tuple[int, int]: ...

@@ -265,7 +265,7 @@ class Applier:
 
     KEY_BYTES = 16
 
-    def apply(self, entries: int, seed: int) -> tuple[float, float, float]:
+    def apply(self, entries: int, seed: int, singly: bool) -> tuple[float, float, float]:
         """Entries a second, by the wall and by the processor time used, and bytes of overhead a key.
 
         Distinct random keys into an empty store.
@@ -274,7 +274,7 @@ class Applier:
         before = resident_bytes()
         machine = KeyValueMachine()
         began_ns = time.thread_time_ns()
-        spent_ns = load.apply_all(machine, commands)
+        spent_ns = load.apply_all(machine, commands, singly=singly)
         used_ns = time.thread_time_ns() - began_ns
         grown = resident_bytes() - before
         if machine.count() != entries:
@@ -290,17 +290,25 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
+def apply_once(entries: int, seed: int, *, singly: bool) -> tuple[float, float, float]:
+    """`Applier.apply` in a new process: what one run left on the heap must not serve the next."""
+    applier = Remote("applier", Applier)
+    try:
+        found: tuple[float, float, float] = applier.call("apply", entries, seed, singly)
+    finally:
+        applier.close()
+    return found
+
+
 def measure_apply(effort: Effort) -> Iterator[Finding]:
     """The inner loop of applying, and what a key costs."""
     rates: list[float] = []
+    single_rates: list[float] = []
     undisturbed: list[float] = []
     weights: list[float] = []
     for turn in range(3):
-        applier = Remote("applier", Applier)  # a fresh one: what one run left on the heap must not serve the next
-        try:
-            rate, by_processor_time, weight = applier.call("apply", effort.apply_entries, turn + 1)
-        finally:
-            applier.close()
+        rate, by_processor_time, weight = apply_once(effort.apply_entries, turn + 1, singly=False)
+        single_rates.append(apply_once(effort.apply_entries, turn + 1, singly=True)[0] / 1e6)
         rates.append(rate / 1e6)
         undisturbed.append(by_processor_time / 1e6)
         weights.append(weight)
@@ -310,8 +318,14 @@ def measure_apply(effort: Effort) -> Iterator[Finding]:
         "million/s",
         goal=Goal("value", ">=", 1.3),
         floor=Goal("value", ">=", 0.8),
-        note=f"{effort.apply_entries} distinct random keys, decoded from log bytes; by processor time "
+        note=f"a backlog of {effort.apply_entries} distinct random keys, decoded from log bytes; by processor time "
         f"{median(undisturbed):.2f}, best {max(undisturbed):.2f}",
+    )
+    yield Finding(
+        "apply loop, entries that come singly",
+        median(single_rates),
+        "million/s",
+        note="the same entries; readers are shown the state after each",
     )
     yield Finding(
         "memory overhead a key",

@@ -105,7 +105,8 @@ def test_what_is_measured(findings):
     for part in (
         "fence from Python", "fence in compiled code", "lease_read(), live leader", "ReadIndex p50", "ReadIndex p99",
         "durable write p50", "durable write p99", "writes per fdatasync, 64 callers", "durable writes, 64 callers",
-        "apply loop, native machine", "memory overhead a key", "idle, three members",
+        "apply loop, native machine", "apply loop, entries that come singly", "memory overhead a key",
+        "idle, three members",
         "transaction over one key", "a change until its watcher has it", "listing, each key", "kv.get(), live leader",
     ):  # fmt: skip
         assert part in names

@@ -8,7 +8,7 @@ import pytest
 
 from tenure._store.store_by_hand import StoreByHand, is_entry
 
-from .model import Model
+from .model import STRING, Model
 
 HASH = 5
 
@@ -80,6 +80,28 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
     committed = in_the_log[-1][3] if in_the_log else committed
     assert third.committed() == leader.committed() == committed
     assert third.digest == follower.digest == leader.digest
+
+
+@pytest.mark.parametrize("size", [65_000, *range(65_519, 65_529), 3_000_000])
+def test_a_large_entry_takes_the_buffer_with_it_and_the_next_begins_a_new_one(size):
+    leader, follower = StoreByHand(), StoreByHand()
+    leader.lead(1, 0)
+    for index, value in enumerate([b"a" * size, b"small", b"b" * size], 1):
+        leader.begin_atomic_write()
+        leader.string(0, b"refused", b"r" * size)
+        leader.entry()
+        leader.refused()
+        leader.begin_atomic_write(undoable=True)
+        leader.string(0, b"undone", b"u" * size)
+        leader.undo()
+        assert leader.entry() is None
+        leader.begin_atomic_write()
+        leader.string(0, b"k", value)
+        leader.message(0, b"c", b"m")
+        entry = leader.entry()
+        leader.logged(index)
+        assert leader.apply(index, 1, entry) == follower.apply(index, 1, entry) == 0
+        assert leader.committed() == follower.committed() == {(0, b"k"): (STRING, 0, value)}
 
 
 def test_a_kind_of_effect_is_written_once_all_members_know_it():

@@ -11,6 +11,7 @@ from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 
+from tenure._core.evaluation cimport Committed
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8, take16
 from tenure._store.dump cimport (
@@ -19,7 +20,7 @@ from tenure._store.dump cimport (
 )
 from tenure._store.effects cimport effects_check, state_digest
 from tenure._store.store cimport (
-    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_digest, store_new, store_release,
+    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_apply_together, store_digest, store_new, store_release,
 )
 from tenure._store.versions cimport versions_tidy
 
@@ -78,6 +79,16 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
     return violation
 
 
+cdef ApplyCode apply_as_backlog(Store* store, uint64_t index, const char* data, uint32_t size) noexcept nogil:
+    """As a member with a backlog does: an entry that fails among others is undone, and applied again by itself."""
+    cdef Committed entry
+    cdef uint64_t version
+    entry.index, entry.bytes, entry.size = index, data, size
+    if store_apply_together(store, &entry, 1, 0, &version):
+        return APPLIED
+    return store_apply(store, index, 1, data, size)
+
+
 cdef const char* apply_both(
         Store* one, Store* other, uint64_t index, const char* data, uint32_t size, uint64_t* accepted) noexcept nogil:
     cdef char* copy = exact_copy(data, size)
@@ -89,7 +100,7 @@ cdef const char* apply_both(
         return NULL
     known = effects_check(copy, size)
     first = store_apply(one, index, 1, copy, size)
-    second = store_apply(other, index, 1, copy, size)
+    second = apply_as_backlog(other, index, copy, size)
     if first != second or (first == APPLIED and store_digest(one) != store_digest(other)):
         violation = b"two stores differ after the same entries"
     elif first == APPLY_FULL:

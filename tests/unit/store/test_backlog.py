@@ -1,0 +1,120 @@
+"""A member with a backlog applies several entries in one step. It ends in the same state, and watchers miss nothing."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from tenure._bench.load import apply_all, evaluated
+from tenure._store.machine import KeyValueMachine
+from tenure._store.store_by_hand import StoreByHand
+from tenure._store.watching import Watcher
+
+from .model import HASH, Model
+
+
+def logged(seed, count):
+    """Entries of random changes, each with the state and the digest that it leads to."""
+    dice = random.Random(seed)
+    leader, model, found = StoreByHand(), Model(dice), []
+    leader.lead(1, 0)
+    leader.agree(14)
+    while len(found) < count:
+        leader.begin_atomic_write(len(found) * 1000)
+        for _ in range(dice.randrange(1, 4)):
+            model.change(leader)
+        if (entry := leader.entry()) is not None:
+            leader.logged(len(found) + 1)
+            assert leader.apply(len(found) + 1, 1, entry) == 0
+            found.append((entry, model.copy(), leader.digest))
+    return tuple(zip(*found, strict=True))
+
+
+def tidied(store):
+    while store.tidy():
+        pass
+    return store
+
+
+@pytest.mark.long(keep=3)
+@pytest.mark.parametrize("seed", range(12))
+def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(seed):
+    entries, states, digests = logged(seed, 300)
+    dice, together, singly, applied = random.Random(seed), StoreByHand(), StoreByHand(), 0
+    while applied < len(entries):
+        some = entries[applied : applied + dice.choice([1, 2, 7, 64])]
+        held, before = together.dump(500), states[applied - 1] if applied else {}
+        assert together.apply_together(applied + 1, some) == len(some)
+        applied += len(some)
+        assert (together.committed(), together.digest) == (states[applied - 1], digests[applied - 1])
+        (reader := StoreByHand()).load(held)
+        assert reader.committed() == before, "a state that a reader holds was changed in place"
+    del held
+    for store in (together, singly):
+        for index, entry in enumerate(entries if store is singly else (), 1):
+            assert store.apply(index, 1, entry) == 0
+        store.lead(2, len(entries))
+        store.begin_atomic_write()
+        for database in (0, 3, 16):
+            store.flush(database)
+        last = store.entry()
+        store.logged(len(entries) + 1)
+        assert store.apply(len(entries) + 1, 2, last) == 0
+    assert tidied(together).bytes_in_use == tidied(singly).bytes_in_use
+
+
+def entry_of(change):
+    leader = StoreByHand()
+    leader.lead(1, 0)
+    leader.begin_atomic_write()
+    change(leader)
+    return leader.entry()
+
+
+@pytest.mark.parametrize("bad", [b"\x01\x01\x7f", entry_of(lambda store: store.element(0, b"text", HASH, b"field"))])
+def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
+    """The member then applies them one by one, and stops at the right one."""
+    entries, states, digests = logged(1, 40)
+    text = entry_of(lambda store: store.string(0, b"text", b"value"))
+    store = StoreByHand()
+    assert store.apply_together(1, entries[:20]) == 20
+    in_use = tidied(store).bytes_in_use
+    assert store.apply_together(21, (*entries[20:], text, bad)) == 0
+    assert store.head() == store.committed() == states[19]
+    assert (store.digest, tidied(store).bytes_in_use) == (digests[19], in_use)
+    assert [store.apply(index, 1, entry) for index, entry in enumerate(entries[20:], 21)] == [0] * 20
+    assert store.digest == digests[-1]
+
+
+def test_a_deadline_that_has_passed_leaves_time_for_one_entry():
+    entries, states, _ = logged(2, 5)
+    store = StoreByHand()
+    assert store.apply_together(1, entries, 0) == 1
+    assert store.committed() == states[0]
+
+
+def test_a_leader_does_not_apply_what_it_has_evaluated_again():
+    leader = StoreByHand()
+    leader.lead(1, 0)
+    leader.begin_atomic_write()
+    leader.splice(0, b"key", 0, 0, b"once")
+    entry = leader.entry()
+    leader.logged(1)
+    assert leader.apply_together(1, (entry,)) == 0
+    assert leader.committed() == {}
+    assert leader.apply(1, 1, entry) == 0
+    assert leader.committed()[0, b"key"][2] == b"once"
+
+
+def test_a_watcher_gets_every_change_with_its_own_version():
+    def seen(*, singly):
+        machine = KeyValueMachine()
+        watcher = Watcher(machine, 0)
+        apply_all(machine, evaluated(200, value_bytes=8, key_space=20), singly=singly)
+        return watcher.take(), machine.index, machine.state_hash
+
+    changes, index, _ = together = seen(singly=False)
+    assert [change[0] for change in changes] == list(range(1, 201))
+    assert index == 200
+    assert together == seen(singly=True)
