@@ -1,7 +1,7 @@
 """A bounded, non-blocking queue of pointers, for any number of producers and one consumer."""
 
-from libc.stdint cimport uint64_t
-from libcpp.atomic cimport atomic
+from libc.stdint cimport int64_t, uint64_t
+from libcpp.atomic cimport atomic, memory_order_relaxed
 
 
 cdef extern from "tenure/_core/queue.hpp" namespace "tenure" nogil:
@@ -40,7 +40,12 @@ cdef void queue_close(Queue* queue) noexcept nogil
 cdef bint queue_drained(Queue* queue) noexcept nogil
 
 # Any thread: positions filled or being filled and not yet taken; exact when no thread pushes or pops.
-cdef size_t queue_size(Queue* queue) noexcept nogil
+cdef inline size_t queue_size(Queue* queue) noexcept nogil:
+    # relaxed: statistics; an inconsistent pair of loads is clamped to the valid range
+    cdef uint64_t head = queue.head.load(memory_order_relaxed)
+    cdef uint64_t tail = queue.tail.load(memory_order_relaxed) & ~QUEUE_CLOSED_BIT
+    return <size_t> min(max(<int64_t> (tail - head), 0), <int64_t> (queue.mask + 1))
+
 cdef size_t queue_capacity(Queue* queue) noexcept nogil
 
 

@@ -10,7 +10,7 @@ Order: items of one producer come out in the order of their pushes; a push that 
 """
 
 cimport cython
-from libc.stdint cimport int64_t, uintptr_t
+from libc.stdint cimport uintptr_t
 from libc.stdlib cimport free, malloc
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
 
@@ -82,13 +82,6 @@ cdef bint queue_drained(Queue* queue) noexcept nogil:
     # relaxed: once closed, tail never moves again, and a claimed position counts as long as it was not popped
     cdef uint64_t tail = queue.tail.load(memory_order_relaxed)
     return tail == (queue.head.load(memory_order_relaxed) | QUEUE_CLOSED_BIT)
-
-
-cdef size_t queue_size(Queue* queue) noexcept nogil:
-    # relaxed: statistics; an inconsistent pair of loads is clamped to the valid range
-    cdef uint64_t head = queue.head.load(memory_order_relaxed)
-    cdef uint64_t tail = queue.tail.load(memory_order_relaxed) & ~QUEUE_CLOSED_BIT
-    return <size_t> min(max(<int64_t> (tail - head), 0), <int64_t> (queue.mask + 1))
 
 
 cdef size_t queue_capacity(Queue* queue) noexcept nogil:

@@ -11,6 +11,9 @@ namespace tenure {
 
 template <class T>
 struct Vec {
+    // Up to 1 KiB, malloc serves a block from the thread's own cache.
+    static constexpr std::size_t FIRST_CAPACITY = sizeof(T) <= 128 ? 8 : 2;
+
     T* data;
     std::size_t size;
     std::size_t capacity;
@@ -21,7 +24,7 @@ struct Vec {
     bool reserve(std::size_t wanted) noexcept {
         static_assert(std::is_trivially_copyable<T>::value, "Vec moves its elements by copying bytes");
         if (wanted <= capacity) return true;
-        std::size_t grown = capacity ? capacity * 2 : 8;
+        std::size_t grown = capacity ? capacity * 2 : FIRST_CAPACITY;
         if (grown < wanted) grown = wanted;
         if (grown > static_cast<std::size_t>(-1) / sizeof(T)) return false;
         void* moved = std::realloc(static_cast<void*>(data), grown * sizeof(T));
@@ -58,7 +61,7 @@ struct Vec {
     void clear() noexcept { size = 0; }
 
     void release() noexcept {
-        std::free(static_cast<void*>(data));
+        if (data != nullptr) std::free(static_cast<void*>(data));  // most are empty, and then there is no call
         data = nullptr;
         size = capacity = 0;
     }

@@ -3,7 +3,7 @@
 Only the loop thread.
 """
 
-from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Evaluation
@@ -66,8 +66,11 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil
 cdef bint evaluator_leads(const Evaluator* e) noexcept nogil
 # Evaluates requests, or holds them back for a moment; each caller is answered once. Takes over the requests.
 cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
+
 # The CLOCK_MONOTONIC deadline for evaluating held requests; INT64_MAX if no batch is being gathered. Null is fine.
-cdef int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil
+cdef inline int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil:
+    return INT64_MAX if e == NULL or e.gather_until_ns == 0 or e.held.size == 0 else e.gather_until_ns
+
 # After apply. True: something is left to do at once.
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

@@ -473,10 +473,6 @@ cdef inline bint gathers(const Evaluator* e) noexcept nogil:
     return e.gather_until_ns != 0 and batch_is_small(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
 
 
-cdef int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil:
-    return INT64_MAX if e == NULL or e.gather_until_ns == 0 or e.held.size == 0 else e.gather_until_ns
-
-
 cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t monotonic_ns) noexcept nogil:
     """Start gathering if these requests, which are first in line, should wait."""
     cdef uint64_t bytes = 0

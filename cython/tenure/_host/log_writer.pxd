@@ -9,6 +9,10 @@ from tenure._host.worker cimport Worker
 from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.wal cimport Wal
 
+cdef enum:
+    MAX_JOBS = 4096     # under way at once, of all groups; so neither queue is ever full
+    SPARED_JOBS = 1024  # reserved for jobs other than Readys
+
 cdef struct WriteJob:
     uint32_t group
     uint64_t number             # of the Ready; acknowledged in this order within a group
@@ -35,7 +39,11 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
 cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil    # null without memory or thread; does not own `wal`
 # Loop thread. Takes ownership of the job. False if too many are in flight: the caller keeps it and stops producing.
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
-cdef bint writer_has_room(const Writer* writer) noexcept nogil     # for a Ready's job and a few others
+
+# Whether there is room for a Ready's job and a few others.
+cdef inline bint writer_has_room(const Writer* writer) noexcept nogil:
+    return writer.in_flight < MAX_JOBS - SPARED_JOBS
+
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil
 cdef void write_job_free(WriteJob* job) noexcept nogil
 # Writes what was pushed, ends the thread and joins it. Jobs done and not taken are freed.

@@ -18,8 +18,6 @@ from tenure._storage.error cimport STORAGE_OK
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_flush, wal_segments
 
 cdef enum:
-    MAX_JOBS = 4096     # under way at once, of all groups; so neither queue is ever full
-    SPARED_JOBS = 1024  # reserved for jobs other than Readys
     MOST_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
 
 
@@ -102,10 +100,6 @@ cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil:
 
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil:
     return worker_take_done(writer, <void**>jobs, limit)
-
-
-cdef bint writer_has_room(const Writer* writer) noexcept nogil:
-    return writer.in_flight < MAX_JOBS - SPARED_JOBS
 
 
 cdef void free_job(void* job) noexcept nogil:

@@ -12,6 +12,9 @@ missed and is not replayed (H06):
 
     per pass: at most MAX_SUBMISSIONS submissions, APPLY_NS of apply; passes longer than a tick are counted
 
+A caller that was just answered often submits again before the pass ends. Then the next pass does not read the sockets, so
+the new request leaves before the late replies to the last one are read. Two passes in a row never do that.
+
 A pass visits only the groups that may have work, and a tick visits all, so an idle group costs only its ticks. A group
 that missed its turn because time ran out goes first in the next pass.
 """
@@ -35,7 +38,7 @@ from tenure._host.host_state cimport Host, own_member, replica_of
 from tenure._host.log_writer cimport WriteJob, writer_take_done
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_process,
-    member_rest_ticks, member_status_changed, member_tick, member_watch_lease, member_written,
+    member_rest_ticks, member_send_early, member_status_changed, member_tick, member_watch_lease, member_written,
 )
 from tenure._host.peers.group_sync cimport group_sync_tick
 from tenure._host.peers.identity cimport identity_done, identity_step
@@ -68,25 +71,18 @@ cdef struct Pace:
     int64_t next_tick_ns        # CLOCK_MONOTONIC
     int64_t planned             # ticks that this pass may count
     bint more                   # something is left to do: do not sleep
+    bint skipped                # the last pass did not read the sockets
 
 
-cdef size_t take_written(Host* host) noexcept nogil:
+cdef void take_written(Host* host) noexcept nogil:
     cdef WriteJob* jobs[MAX_DONE]
     cdef size_t count = writer_take_done(host.writer, jobs, MAX_DONE), i
-    cdef int64_t now_ns
-    if count:
-        now_ns = clock_now_ns()
-        for i in range(count):
-            member_written(replica_of(host, jobs[i].group).member, jobs[i], now_ns)
-    return count
+    cdef int64_t now_ns = clock_now_ns()
+    for i in range(count):
+        member_written(replica_of(host, jobs[i].group).member, jobs[i], now_ns)
 
 
 cdef void take_snapshots(Host* host) noexcept nogil:
-    if queue_size(&host.snapshotter.done):
-        finish_snapshots(host)
-
-
-cdef void finish_snapshots(Host* host) noexcept nogil:
     cdef SnapshotJob* job
     cdef Member* m
     cdef int code
@@ -293,6 +289,16 @@ cdef int poll_busily(Host* host, Pace* pace, epoll_event* events) noexcept nogil
     return count
 
 
+cdef inline void send_early(Host* host) noexcept nogil:
+    """In a quiet pass, a round of heartbeats or its reply leaves before the housekeeping, since a read waits for it.
+
+    With several groups, messages always wait for the end of the pass, where they share one system call.
+    """
+    cdef Member* m = own_member(host)
+    if host.replicas.size == 1 and m.raft.messages.size and member_send_early(m, clock_now_ns()):
+        transport_flush(host.transport)
+
+
 cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
     cdef epoll_event events[MAX_EPOLL]
     cdef int count = 0
@@ -300,9 +306,10 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
     cdef int64_t began, spent
     cdef FrontCalls* front
     pace.planned = 1
-    if host.config.busy_poll_ns and not pace.more and awaits_others(host):
+    pace.skipped = not pace.skipped and not pace.more and queue_size(&host.shared.submissions) != 0
+    if host.config.busy_poll_ns and not pace.more and not pace.skipped and awaits_others(host):
         count = poll_busily(host, pace, events)
-    if count:
+    if count or pace.skipped:
         pass
     elif pace.more:
         count = epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0)
@@ -323,14 +330,19 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
             front.on_event(front.self, events[i].data.u64, events[i].events)
         else:
             transport_on_event(host.transport, events[i].data.u64, events[i].events)
-    take_submissions(host)
-    take_written(host)
+    if queue_size(&host.shared.submissions):
+        take_submissions(host)
+    if queue_size(&host.writer.done):
+        take_written(host)
+    if count <= 1:
+        send_early(host)
     for i in range(host.fronts_count):
         host.fronts[i].serve(host.fronts[i].self, began)
     for i in range(host.replicas.size):
         if host.replicas.data[i].awake or i == 0:
             forwarder_step(host.replicas.data[i].forwarder, began)
-    take_snapshots(host)
+    if queue_size(&host.snapshotter.done):
+        take_snapshots(host)
     pace.more = process(host)
     for i in range(host.fronts_count):
         pace.more = host.fronts[i].flush(host.fronts[i].self) or pace.more
@@ -385,6 +397,7 @@ cdef void* loop_body(void* argument) noexcept nogil:
     cdef uint32_t stopping
     cdef size_t i
     pace.next_tick_ns = clock_monotonic_ns() + host.config.tick_ns
+    pace.skipped = False
     pace.more = True    # the recovered log waits to be applied
     while True:
         one_pass(host, &pace)

@@ -53,5 +53,8 @@ cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogi
 cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil
 # Handles every Ready and applies until `deadline_ns` (CLOCK_MONOTONIC); True when something is left to do.
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil
+# Hands the waiting messages to the transport, unless there are entries to write or apply. Returns whether it did.
+# `member_process` must follow.
+cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
 cdef void member_release(Member* m) noexcept nogil

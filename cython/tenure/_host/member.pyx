@@ -18,6 +18,7 @@ from libc.string cimport memcpy, memset
 from tenure._core.applied_index cimport applied_fail, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
+from tenure._core.evaluation cimport MOST_TOGETHER, Committed
 from tenure._core.lease cimport lease_close, lease_release
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport wakeup_notify
@@ -54,6 +55,7 @@ from tenure._raft.raft cimport (
     raft_tick,
     raft_transfer,
 )
+from tenure._raft.state cimport Raft
 from tenure._raft.types cimport (
     ENTRY_CONF_CHANGE,
     ENTRY_CONF_CHANGE_V2,
@@ -635,16 +637,37 @@ cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept 
     return m.raft.failed == OK
 
 
+cdef inline bint is_command(const Entry* entry) noexcept nogil:
+    return entry.data != NULL and entry.kind == ENTRY_NORMAL
+
+
+cdef size_t apply_together(Member* m, int64_t deadline_ns) noexcept nogil:
+    """Offer the machine the next command and those that follow it directly. Returns how many it applied."""
+    cdef Committed entries[MOST_TOGETHER]
+    cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
+    cdef size_t count = 0, most = min(m.to_apply.size - m.apply_head, <size_t>MOST_TOGETHER)
+    while count < most and is_command(&waiting[count]):
+        entries[count].index = waiting[count].index
+        entries[count].bytes = waiting[count].data.bytes()
+        entries[count].size = waiting[count].data.size
+        count += 1
+    return m.machine.evaluation.apply_together(m.machine.self, entries, count, deadline_ns)
+
+
 cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
     """Apply until nothing is left or the pass has used its time. True when entries are left."""
     cdef Entry* entry
     cdef Blob* value
     cdef uint64_t last = 0
     cdef size_t count = 0
-    cdef bint failed = False
+    cdef size_t ahead = 0       # entries that the machine has applied, and that are still to be settled here
+    cdef bint failed = False, together = m.machine.evaluation != NULL
     cdef int reason = ERR_MEMORY
     while m.apply_head < m.to_apply.size:
         entry = &m.to_apply.data[m.apply_head]
+        if together and ahead == 0 and is_command(entry) and m.apply_head + 1 < m.to_apply.size:
+            ahead = apply_together(m, deadline_ns)
+            together = ahead != 0
         m.apply_head += 1
         value = NULL
         if is_change(entry):
@@ -652,8 +675,10 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
                 m.apply_head -= 1
                 failed = True
                 break
-        elif entry.data != NULL and entry.kind == ENTRY_NORMAL:
-            if not m.machine.apply(
+        elif is_command(entry):
+            if ahead:
+                ahead -= 1
+            elif not m.machine.apply(
                 m.machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value
             ):
                 blob_release(value)
@@ -671,7 +696,8 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
         blob_release(entry.data)
         count += 1
         # the coarse clock every time and the exact one occasionally: one command may outweigh thousands
-        if clock_monotonic_coarse_ns() > deadline_ns or ((count & 63) == 0 and clock_monotonic_ns() > deadline_ns):
+        if ahead == 0 and (clock_monotonic_coarse_ns() > deadline_ns or (
+                (together or (count & 63) == 0) and clock_monotonic_ns() > deadline_ns)):
             break
     if count:
         gauge_add(&m.gauges.applied_entries, count)
@@ -739,11 +765,21 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
     return more
 
 
+cdef inline bint may_take_ready(const Member* m) noexcept nogil:
+    """If the disk is behind, entries accumulate and become one write when the next job is done."""
+    return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_room(m.writer)
+
+
+cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
+    cdef const Raft* r = m.raft
+    return (
+        r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
+        and take_ready(m, now_ns))
+
+
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
     cdef bint more = False
-    # If the disk is behind, entries accumulate and become one write when the next job is done.
-    while m.raft.failed == OK and (
-            m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_room(m.writer) and raft_has_ready(m.raft)):
+    while may_take_ready(m) and raft_has_ready(m.raft):
         if not take_ready(m, now_ns):
             break
         if not m.python.present and apply_native(m, now_ns, deadline_ns):

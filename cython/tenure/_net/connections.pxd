@@ -10,7 +10,9 @@ cdef enum:
     BACKOFF_START_NS = 20 * 1000 * 1000
 
 # Call around anything that may call back. The outermost `leave` frees what was closed meanwhile, even the transport.
-cdef void enter(Transport* t) noexcept nogil
+cdef inline void enter(Transport* t) noexcept nogil:
+    t.depth += 1
+
 cdef void leave(Transport* t) noexcept nogil
 
 cdef bint watch(Transport* t, int operation, int fd, uint64_t token, uint32_t events) noexcept nogil   # epoll_ctl; False: errno
@@ -18,7 +20,14 @@ cdef uint64_t token_of(uint32_t generation, uint32_t slot) noexcept nogil
 # Enables or disables EPOLLOUT. May close the connection.
 cdef void want_writable(Transport* t, Connection* c, bint wanted) noexcept nogil
 
-cdef Peer* find_peer(Transport* t, uint64_t id) noexcept nogil             # null: no such peer
+# Null: no such peer
+cdef inline Peer* find_peer(Transport* t, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(t.peers.size):
+        if t.peers.data[i].id == id:
+            return t.peers.data[i]
+    return NULL
+
 # Reports the peer as unreachable, only once until it is connected with an empty queue again.
 cdef void note_trouble(Transport* t, Peer* peer) noexcept nogil
 

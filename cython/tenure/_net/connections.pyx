@@ -49,10 +49,6 @@ cdef enum:
 
 # ---- reentrancy
 
-cdef void enter(Transport* t) noexcept nogil:
-    t.depth += 1
-
-
 cdef void leave(Transport* t) noexcept nogil:
     cdef Connection* c
     cdef size_t i
@@ -98,14 +94,6 @@ cdef void want_writable(Transport* t, Connection* c, bint wanted) noexcept nogil
 
 
 # ---- peers
-
-cdef Peer* find_peer(Transport* t, uint64_t id) noexcept nogil:
-    cdef size_t i
-    for i in range(t.peers.size):
-        if t.peers.data[i].id == id:
-            return t.peers.data[i]
-    return NULL
-
 
 cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t room) noexcept nogil:
     cdef Peer* peer = find_peer(t, id)

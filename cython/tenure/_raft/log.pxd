@@ -7,8 +7,12 @@ from tenure._core.vec cimport Vec
 from tenure._raft.state cimport RaftLog
 from tenure._raft.types cimport Entry, Snapshot
 
-cdef uint64_t log_last_index(const RaftLog* log) noexcept nogil
-cdef uint64_t log_last_term(const RaftLog* log) noexcept nogil
+cdef inline uint64_t log_last_index(const RaftLog* log) noexcept nogil:
+    return log.offset + log.entries.size
+
+cdef inline uint64_t log_last_term(const RaftLog* log) noexcept nogil:
+    return log.entries.data[log.entries.size - 1].term if log.entries.size else log.offset_term
+
 # The term of the entry at `index`; False where the log does not know it (compacted, or not there yet).
 cdef bint log_term(const RaftLog* log, uint64_t index, uint64_t* term) noexcept nogil
 cdef bint log_matches(const RaftLog* log, uint64_t index, uint64_t term) noexcept nogil

@@ -27,14 +27,6 @@ from tenure._raft.types cimport (
 from libc.stdlib cimport free
 
 
-cdef uint64_t log_last_index(const RaftLog* log) noexcept nogil:
-    return log.offset + log.entries.size
-
-
-cdef uint64_t log_last_term(const RaftLog* log) noexcept nogil:
-    return log.entries.data[log.entries.size - 1].term if log.entries.size else log.offset_term
-
-
 cdef bint log_term(const RaftLog* log, uint64_t index, uint64_t* term) noexcept nogil:
     if index < log.offset or index > log_last_index(log):
         return False

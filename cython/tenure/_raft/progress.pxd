@@ -6,7 +6,14 @@ from tenure._core.vec cimport Vec
 from tenure._raft.changer cimport Changed
 from tenure._raft.state cimport Progress, Raft
 
-cdef Progress* progress_of(Raft* r, uint64_t id) noexcept nogil         # null = not a member
+# Null: not a member
+cdef inline Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(r.progress.size):
+        if r.progress.data[i].id == id:
+            return &r.progress.data[i]
+    return NULL
+
 cdef bint progress_add(Vec[Progress]* all, uint64_t id, bint is_learner, uint64_t next) noexcept nogil
 # Updates `all` to a new configuration. Remaining members keep their progress. New or re-added ones start at `next` and
 # count as active. False without memory.

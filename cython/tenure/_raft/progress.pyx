@@ -11,16 +11,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._raft.changer cimport Changed, ids_contain, is_tracked
-from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Inflight, Progress, Raft
+from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Inflight, Progress
 from tenure._raft.types cimport Configuration
-
-
-cdef Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:
-    cdef size_t i
-    for i in range(r.progress.size):
-        if r.progress.data[i].id == id:
-            return &r.progress.data[i]
-    return NULL
 
 
 cdef bint progress_add(Vec[Progress]* all, uint64_t id, bint is_learner, uint64_t next) noexcept nogil:

@@ -22,6 +22,7 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from tenure._core.blob cimport Blob
 from tenure._core.lease cimport LeaseWord
 from tenure._core.vec cimport Vec
+from tenure._raft.log cimport log_last_index
 from tenure._raft.state cimport Raft, RaftConfig
 from tenure._raft.types cimport ConfChange, Configuration, Entry, HardState, Message, Ready, Snapshot
 
@@ -89,6 +90,9 @@ cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noe
 cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
 # Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil
-cdef uint64_t raft_last_index(const Raft* r) noexcept nogil
+
+cdef inline uint64_t raft_last_index(const Raft* r) noexcept nogil:
+    return log_last_index(&r.log)
+
 # Fails the member from outside (storage, state machine): word cleared, pending reads answered in the next Ready.
 cdef void raft_fail(Raft* r, int code) noexcept nogil

@@ -249,10 +249,6 @@ cdef void raft_fail(Raft* r, int code) noexcept nogil:
     fail(r, code)
 
 
-cdef uint64_t raft_last_index(const Raft* r) noexcept nogil:
-    return log_last_index(&r.log)
-
-
 # ----------------------------------------------------------------------------------------------------------- inputs
 
 cdef inline void take_clock(Raft* r, int64_t now_ns) noexcept nogil:

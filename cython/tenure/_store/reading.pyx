@@ -30,7 +30,7 @@ from tenure._store.versions cimport NO_VERSION, ReaderSlot, hold_end, slot_is_in
 from tenure.errors import ForkedProcess, InvalidArgument
 
 
-cdef extern from "tenure/_store/generation.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
     atomic[uint64_t]* generation_word
     bint generation_open() noexcept
     uint64_t generation_now() noexcept

@@ -279,6 +279,8 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
     # relaxed: what is missed now is seen in the next pass
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
         scan_readers(v)
+    elif v.chores.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
+        return False            # the usual case: the loop asks in every pass
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 

@@ -9,7 +9,7 @@ import struct
 
 from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_ns
@@ -27,6 +27,13 @@ from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_
 from tenure._raft.types cimport OK
 
 from tenure.errors import Closed, ForkedProcess, Overloaded
+
+cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
+    atomic[uint64_t]* generation_word       # here: this process's id once a call has checked it; 0 after a fork
+    bint generation_open() noexcept
+
+if not generation_open():
+    raise MemoryError("no memory to detect forks")
 
 cdef enum:
     WAIT_SLICE_NS = 50000000    # the main thread checks for signals this often while it waits
@@ -74,8 +81,11 @@ cdef class GroupCore:
         return gauge_get(&self.member.gauges.member_id)
 
     cdef int check_fork(self) except -1:
-        if getpid() != self.pid:
-            raise ForkedProcess("this process is a fork: the host belongs to its parent")
+        # relaxed, both: the word only saves the system call
+        if generation_word.load(memory_order_relaxed) != <uint64_t>self.pid:
+            if getpid() != self.pid:
+                raise ForkedProcess("this process is a fork: the host belongs to its parent")
+            generation_word.store(self.pid, memory_order_relaxed)
         return 0
 
     # ---- submissions

@@ -38,7 +38,12 @@ cdef void book_release(AddressBook* b) noexcept nogil
 # Builds a `AddressTable` of the current members with known addresses, sorted by id; null without memory.
 cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil
 cdef bint addresses_equal(Blob* one, Blob* other) noexcept nogil
-cdef const AddressTable* addresses_in(Blob* table) noexcept nogil        # null for null
+
+cdef inline const AddressTable* addresses_in(Blob* table) noexcept nogil:
+    if table == NULL:
+        return NULL
+    return <const AddressTable*>table.bytes()
+
 cdef const MemberAddress* addresses_of(const AddressTable* table) noexcept nogil
 # Null: there is no leader, or its address is unknown.
 cdef const MemberAddress* addresses_leader(const AddressTable* table) noexcept nogil

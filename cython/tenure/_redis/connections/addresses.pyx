@@ -123,12 +123,6 @@ cdef bint addresses_equal(Blob* one, Blob* other) noexcept nogil:
     return one != NULL and other != NULL and one.size == other.size and memcmp(one.bytes(), other.bytes(), one.size) == 0
 
 
-cdef const AddressTable* addresses_in(Blob* table) noexcept nogil:
-    if table == NULL:
-        return NULL
-    return <const AddressTable*>table.bytes()
-
-
 cdef const MemberAddress* addresses_of(const AddressTable* table) noexcept nogil:
     return <const MemberAddress*>(table + 1)
 

@@ -299,16 +299,22 @@ cdef void front_on_event(void* self, uint64_t token, uint32_t events) noexcept n
         side_on_event(f.sides[0], token, events)
 
 
+cdef inline bint has_threads(const Front* f) noexcept nogil:
+    """Without I/O threads, a pass need not call their module."""
+    return f.sides_count > 1
+
+
 cdef bint front_has_mail(const void* self) noexcept nogil:
     cdef const Front* f = <const Front*>self
-    return threads_have_mail(f)
+    return has_threads(f) and threads_have_mail(f)
 
 
 cdef void front_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Front* f = <Front*>self
     f.pass_ns = f.sides[0].pass_ns = monotonic_ns
     f.sides[0].now_ms = store_time_ms(f.store)
-    threads_take(f)
+    if has_threads(f):
+        threads_take(f)
     side_serve(f.sides[0])
     ops_submit(f)
 
@@ -347,7 +353,7 @@ cdef bint tell_news(Front* f) noexcept nogil:
     if news != f.audience_told:
         f.audience_told = news
         tell_audience(f, 0)
-    return threads_tell_news(f)
+    return has_threads(f) and threads_tell_news(f)
 
 
 cdef bint front_flush(void* self) noexcept nogil:
@@ -360,7 +366,7 @@ cdef bint front_flush(void* self) noexcept nogil:
         threads_wake(f)
     more = tell_news(f)
     more = side_flush(f.sides[0]) or more
-    more = threads_answer(f) or more
+    more = (has_threads(f) and threads_answer(f)) or more
     return more or ops_waiting(f)
 
 

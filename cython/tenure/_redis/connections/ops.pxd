@@ -22,8 +22,11 @@ cdef void chain_add(OpChain* chain, Op* op) noexcept nogil      # any thread, it
 
 # At the end of a pass's serving: asks for a ReadIndex.
 cdef void ops_submit(Front* f) noexcept nogil
+
 # Something is left that the next pass should submit.
-cdef bint ops_waiting(const Front* f) noexcept nogil
+cdef inline bint ops_waiting(const Front* f) noexcept nogil:
+    return f.reads != NULL
+
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil
 # The member has stopped and answered its callers: everything is settled. What comes later is settled at once.
 cdef void ops_end(Front* f) noexcept nogil

@@ -344,11 +344,6 @@ cdef void ops_submit(Front* f) noexcept nogil:
     ask_read_index(f)
 
 
-cdef bint ops_waiting(const Front* f) noexcept nogil:
-    """Something that the next pass should submit."""
-    return f.reads != NULL
-
-
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil:
     cdef Op* op
     cdef ReadBatch* again = f.reads_again
