@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import math
 import os
 import socket
@@ -30,6 +31,10 @@ KEEPALIVE = [
 ]
 MOST_LINE = 1 << 16
 SENT_AT_ONCE = 1 << 13  # bytes that the kernel accepts without blocking
+
+# `socket` would import this codec during the first call. A child that is forked meanwhile inherits the import's lock
+# without the thread that holds it, and hangs.
+codecs.lookup("idna")
 
 connections: WeakSet[Connection] = WeakSet()  # of this process
 

@@ -137,6 +137,22 @@ def test_a_fork_in_the_middle_of_other_threads_calls(cluster):
     assert sorted(numbers) == list(range(1, told["n"] + 1))
 
 
+IMPORTED = """
+before = set(sys.modules)
+store["a"] = b"1"
+watching = store.watch("a")
+with store.lock("imports"):
+    store.run(lambda t: t.set("a", t["a"] + b"2"))
+store.json.set("j", [next(watching).version, len(list(store.items())), store.limit("l", 5, per=1).allowed])
+tell(imported=sorted(set(sys.modules) - before))
+"""
+
+
+def test_a_call_imports_nothing(cluster):
+    """A child that is forked during another thread's import hangs when it needs the same module."""
+    assert said(cluster, IMPORTED) == {"imported": []}
+
+
 LOCKED = """
 def child(lock):
     begun = time.monotonic()
