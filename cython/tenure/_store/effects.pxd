@@ -94,7 +94,7 @@ cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t*
 
 # Whether an entry is complete and has only effects that this build knows. Changes nothing.
 cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil
-# The effects of an entry, in order. The caller seals.
+# The effects of an entry, in order. The caller seals, or forgets the head after a failure.
 cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil
 # Of the published or any held state: equal on all members at one index.
 cdef uint64_t state_digest(const Root* root) noexcept nogil

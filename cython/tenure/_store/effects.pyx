@@ -622,15 +622,17 @@ cdef bint make_change(Head* h, const Change* c) noexcept nogil:
     return swap_databases(h, c.database, c.other)
 
 
+cdef inline bint begins_well(const char* bytes, uint64_t size) noexcept nogil:
+    return size >= 2 and bytes[0] & ~ENTRY_TELLS == ENTRY_FORMAT and bytes[1] == EFFECT_ATOMIC_WRITE
+
+
 cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil:
     cdef Reader r
     cdef Change c
     r.at = bytes + 1
     r.end = bytes + size
-    r.bad = size < 2 or bytes[0] & ~ENTRY_TELLS != ENTRY_FORMAT
+    r.bad = not begins_well(bytes, size)
     c.kind = EFFECT_ATOMIC_WRITE
-    if not r.bad and bytes[1] != EFFECT_ATOMIC_WRITE:
-        return False
     while not r.bad and r.at < r.end:
         take_change(&r, &c)
     return not r.bad
@@ -639,7 +641,7 @@ cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil:
 cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil:
     cdef Reader r
     cdef Change c
-    if not effects_check(bytes, size):
+    if not begins_well(bytes, size):
         return EFFECTS_MALFORMED
     r.at = bytes + 1
     r.end = bytes + size
@@ -647,7 +649,7 @@ cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcep
     c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end:
         take_change(&r, &c)
-        if not fits_what_is_there(h, &c):
+        if r.bad or not fits_what_is_there(h, &c):
             return EFFECTS_MALFORMED
         if not make_change(h, &c):
             return EFFECTS_FULL

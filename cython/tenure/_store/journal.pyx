@@ -79,7 +79,8 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
         journal_set_word(j, at + i, word)
     if size % 8:
         word = 0
-        memcpy(&word, entry + size // 8 * 8, size % 8)
+        for i in range(size % 8):       # little-endian; loading what a short memcpy has just stored would stall
+            word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
     publish(j, end, behind)
 

@@ -18,8 +18,8 @@ from tenure._store.changes cimport (
 )
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport (
-    EFFECTS_DONE, EFFECTS_FULL, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date, next_message,
-    state_digest,
+    EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date,
+    next_message, state_digest,
 )
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
 from tenure._store.node cimport OWN_DATABASE, Root
@@ -187,10 +187,9 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
     if s.term != 0:
         store_follow(s)         # another leader's entry, so this member no longer leads
     code = effects_apply(&s.head, entry, size)
-    if code != EFFECTS_DONE:
-        return APPLY_FULL if code == EFFECTS_FULL else APPLY_UNKNOWN
-    if not versions_seal(s.versions, index):
-        return APPLY_FULL
+    if code != EFFECTS_DONE or not versions_seal(s.versions, index):
+        versions_forget(s.versions, 0)
+        return APPLY_UNKNOWN if code == EFFECTS_MALFORMED else APPLY_FULL
     versions_commit(s.versions, index)
     tell(s, entry, size)
     return APPLY_FULL if s.versions.failed else APPLIED

@@ -425,12 +425,12 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
-    """Lengthen the prefix when the first half of every head is the same."""
+    """Lengthen the prefix when the first quarter of every head is the same."""
     cdef int32_t begin = first_key(n)
     cdef uint32_t skip
     if n.count - begin < 2:
         return reskip(v, n, 0) if n.skip and n.count == begin else n
-    if (head_at(n, begin) ^ head_at(n, n.count - 1)) >> (32 if n.level else 16):
+    if (head_at(n, begin) ^ head_at(n, n.count - 1)) >> (48 if n.level else 24):
         return n
     skip = shared_bytes(v.base, n)
     return reskip(v, n, skip) if skip > n.skip else n

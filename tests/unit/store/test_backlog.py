@@ -43,7 +43,7 @@ def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(see
     entries, states, digests = logged(seed, 300)
     dice, together, singly, applied = random.Random(seed), StoreByHand(), StoreByHand(), 0
     while applied < len(entries):
-        some = entries[applied : applied + dice.choice([1, 2, 7, 64])]
+        some = entries[applied : applied + dice.choice([1, 2, 7, 100])]
         held, before = together.dump(500), states[applied - 1] if applied else {}
         assert together.apply_together(applied + 1, some) == len(some)
         applied += len(some)
@@ -72,7 +72,17 @@ def entry_of(change):
     return leader.entry()
 
 
-@pytest.mark.parametrize("bad", [b"\x01\x01\x7f", entry_of(lambda store: store.element(0, b"text", HASH, b"field"))])
+HALF_UNKNOWN = entry_of(lambda store: store.string(0, b"half", b"")) + b"\x7f"
+WRONG_TYPE = entry_of(lambda store: store.element(0, b"text", HASH, b"field"))
+
+
+def test_an_entry_with_an_unknown_effect_leaves_no_trace():
+    store = StoreByHand()
+    assert store.apply(1, 1, HALF_UNKNOWN) != 0
+    assert store.head() == store.committed() == {}
+
+
+@pytest.mark.parametrize("bad", [HALF_UNKNOWN, WRONG_TYPE])
 def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
     """The member then applies them one by one, and stops at the right one."""
     entries, states, digests = logged(1, 40)
@@ -111,10 +121,10 @@ def test_a_watcher_gets_every_change_with_its_own_version():
     def seen(*, singly):
         machine = KeyValueMachine()
         watcher = Watcher(machine, 0)
-        apply_all(machine, evaluated(200, value_bytes=8, key_space=20), singly=singly)
+        apply_all(machine, evaluated(600, value_bytes=8, key_space=20), singly=singly)
         return watcher.take(), machine.index, machine.state_hash
 
     changes, index, _ = together = seen(singly=False)
-    assert [change[0] for change in changes] == list(range(1, 201))
-    assert index == 200
+    assert [change[0] for change in changes] == list(range(1, 601))
+    assert index == 600
     assert together == seen(singly=True)
