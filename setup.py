@@ -73,8 +73,6 @@ COMPILE = [
     "-O2",
     "-g0",
     "-fno-plt",  # a call into libc touches one page less
-    # What Cython marks like this runs once, at import. Optimizing it took a tenth of the build.
-    '-DCYTHON_SMALL_CODE=__attribute__((cold, optimize("O0")))',
     "-fno-strict-aliasing",
     "-fvisibility=hidden",
     "-Wall",
@@ -83,6 +81,21 @@ COMPILE = [
     "-Wno-unused-function",
     "-Wno-missing-field-initializers",
 ]
+# Modules that run at the start, on a change of members, after a failure or for an operator, never for each request.
+RARELY_RUN = {
+    "_host": "host",
+    "_host/peers": "group_sync roster",
+    "_host/python": "host_core options",
+    "_net": "handshake openssl peer_authentication resolver route",
+    "_raft": "changer conf_change",
+    "_redis/commands": "introspection stream_info",
+    "_redis/connections": "acl client_commands command_docs edge info operator_commands sentinel",
+    "_redis/scripting": "lua",
+    "_redis/users": "user_changes",
+    "_storage": "directory error inspection time_note",
+    "_store": "first_release host_by_hand store_by_hand",
+}
+LITTLE_OPTIMIZATION = "-Og"  # compiles in little more than half the time
 SANITIZERS = {
     "thread": ["-fsanitize=thread"],
     "address": ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"],
@@ -200,6 +213,11 @@ def extensions() -> list[Extension]:
     sanitizer = [*SANITIZERS[chosen], "-g", "-fno-omit-frame-pointer"] if chosen else []
     only = tuple(filter(None, os.environ.get("TENURE_ONLY", "").split(",")))
     quick = ["-O0", "-g0"] if os.environ.get("TENURE_QUICK") == "1" else []
+    rarely_run = {
+        SOURCES / "tenure" / folder / f"{name}.pyx" for folder, names in RARELY_RUN.items() for name in names.split()
+    }
+    if missing := [str(source) for source in rarely_run if not source.exists()]:
+        raise SystemExit(f"RARELY_RUN in setup.py names modules that do not exist: {', '.join(missing)}")
     found = []
     for root in (SOURCES, PROOF_SOURCES):
         for source in sorted(root.rglob("*.pyx")):
@@ -214,6 +232,7 @@ def extensions() -> list[Extension]:
                 macros.append(("TENURE_WITHOUT_EXPIRY_CHECK", "1"))
             if ABI3:
                 macros.append(("Py_LIMITED_API", "0x{:02X}{:02X}0000".format(*ABI3_VERSION)))
+            level = [LITTLE_OPTIMIZATION] if source in rarely_run else []
             found.append(
                 Extension(
                     name,
@@ -221,7 +240,7 @@ def extensions() -> list[Extension]:
                     language="c++",
                     include_dirs=[str(SOURCES)],
                     define_macros=macros,
-                    extra_compile_args=[*COMPILE, *sanitizer, *quick],
+                    extra_compile_args=[*COMPILE, *level, *sanitizer, *quick],
                     extra_link_args=["-pthread", *sanitizer],
                     py_limited_api=ABI3,
                 )
@@ -428,7 +447,7 @@ class BuildExt(build_ext):
                     *self.compiler.compiler_so_cxx,
                     *(f"-D{name}={value}" for name, value in macros),
                     *(f"-I{folder}" for folder in (*ext.include_dirs, *self.include_dirs)),
-                    *ext.extra_compile_args,
+                    *(flag for flag in ext.extra_compile_args if flag != LITTLE_OPTIMIZATION),
                 ]
                 subprocess.run([*command, "-x", "c++-header", "-c", header, "-o", f"{header}.gch"], check=True)
                 self.compiled_headers.add(header)

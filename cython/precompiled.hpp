@@ -3,6 +3,10 @@
 // Nor do <string>, <mutex> and the containers: every module would instantiate their templates.
 #define PY_SSIZE_T_CLEAN
 #define _GLIBCXX_BITS_SPECFUN_H 1  // leaves the Bessel functions and similar ones out of <cmath>, for the same reason
+#ifndef __clang__
+// What Cython marks like this runs once, at import. Optimizing it would take a tenth of the build.
+#define CYTHON_SMALL_CODE __attribute__((cold, optimize("O0")))
+#endif
 #include <Python.h>
 
 #include <fcntl.h>
