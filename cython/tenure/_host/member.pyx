@@ -772,6 +772,8 @@ cdef inline bint may_take_ready(const Member* m) noexcept nogil:
 
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Raft* r = m.raft
+    if r.told_role != r.role or r.told_lead != r.lead:
+        return False            # the event of such a change would be too far ahead of the gauges
     return (
         r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
         and take_ready(m, now_ns))
