@@ -18,7 +18,7 @@ SETTINGS: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "sna
 
 
 def caught_up(cluster: Cluster, id: int) -> bool:
-    own, goal = cluster.status(id), cluster.status(cluster.leader())
+    goal, own = cluster.status(cluster.leader()), cluster.status(id)  # in this order: under load, the goal moves on
     return own is not None and goal is not None and own["applied"] >= goal["commit"]
 
 

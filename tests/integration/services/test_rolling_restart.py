@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import os
 import signal
 import socket
 import statistics
@@ -207,6 +208,12 @@ def test_rolling_restart(service, store):
     ticks = service.events("run", name="tick")
     for worker in service.running():  # all at once, since the last instance has no majority
         service.stopped_at[worker.pid] = time.monotonic()
+        os.write(worker.stdin.fileno(), b"drain")
+    wait_until(
+        lambda: {worker.pid for worker in service.running()} <= {one["pid"] for one in service.events("drained")},
+        "no request is under way, which would fail without a majority",
+    )
+    for worker in service.running():
         worker.stdin.close()
     assert {worker.wait(60) for worker in service.running()} == {0}
 

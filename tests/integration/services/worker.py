@@ -86,6 +86,8 @@ def seconds():
     while not select.select([sys.stdin], [], [], 0)[0]:
         before, second = second, int(time.monotonic())
         yield second, second != before
+    report("drained")
+    sys.stdin.read()
 
 
 def serve(store, decisions):

@@ -22,7 +22,7 @@ from tenure._store.store_by_hand import HostByHand, StoreByHand
 SRC = Path(__file__).resolve().parents[3] / "src"
 OVERHEAD_BYTES = 60
 LONGEST_STEP_NS = 2_000_000
-ROUNDS = 5
+ROUNDS = 8  # memory comes in steps of 64 KiB, and the first rounds may each take one
 ENTRIES = 60_000
 KEYS = 10_000
 ALLOWED_KIB = 64
