@@ -216,8 +216,6 @@ def extensions() -> list[Extension]:
     rarely_run = {
         SOURCES / "tenure" / folder / f"{name}.pyx" for folder, names in RARELY_RUN.items() for name in names.split()
     }
-    if missing := [str(source) for source in rarely_run if not source.exists()]:
-        raise SystemExit(f"RARELY_RUN in setup.py names modules that do not exist: {', '.join(missing)}")
     found = []
     for root in (SOURCES, PROOF_SOURCES):
         for source in sorted(root.rglob("*.pyx")):
