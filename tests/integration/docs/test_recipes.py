@@ -208,7 +208,14 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
     assert ask(port, "/visit") == (200, "visit 2")
     # The reloader ends the process that serves and starts another, which finds what there was.
     (cooked.folder / "app.py").write_text((cooked.folder / "app.py").read_text().replace("visit {", "call {"))
-    assert cooked.until(lambda: answers(port, "/visit") and "call" in ask(port, "/visit")[1], "the new text")
+
+    def has_new_text():
+        try:
+            return answers(port, "/visit") and "call" in ask(port, "/visit")[1]
+        except ConnectionError:  # the reload came between the two requests
+            return False
+
+    assert cooked.until(has_new_text, "the new text")
 
 
 @unshared
