@@ -241,9 +241,11 @@ def test_workers_that_are_killed_during_a_run(service, store):
     assert (failed["due_ms"] / 1000, failed["token"]) == (killed["due"], killed["token"])
 
     store["kill/retried"] = b"1"
-    wait_until(lambda: len(service.events("run", name="retried")) > 1, "the second attempt", 30)
-    first, second = service.events("run", name="retried")
-    assert (second["due"], second["attempt"]) == (first["due"], 2)
+    # The worker that died above may have been in a run of this schedule too, which has its own second attempt.
+    (first,) = wait_until(lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker", 30)
+    (second,) = wait_until(
+        lambda: service.events("run", name="retried", due=first["due"], attempt=2), "the second attempt", 30
+    )
     assert second["token"] > first["token"]
     assert service.events("run", name="not retried") == [killed]
     assert [worker.poll() for worker in service.running()].count(-signal.SIGKILL) == 2
