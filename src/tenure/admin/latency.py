@@ -75,7 +75,7 @@ class LeaseReadProbe:
 
     def sample(self) -> dict[str, Any]:
         """Time a few more reads if this member has the lease. Returns the histogram of all reads so far."""
-        read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns(PROBES)
+        read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns()
         with self._lock:
             for _ in range(PROBES):
                 begin = clock()
@@ -88,11 +88,14 @@ class LeaseReadProbe:
             return {"bounds_ns": list(PROBE_BOUNDS_NS), "counts": list(self._counts), "sum_ns": self._sum_ns}
 
 
-def timer_cost_ns(rounds: int = 2001) -> int:
-    """The timer's own overhead, which is subtracted from each measurement."""
+def timer_cost_ns() -> int:
+    """The timer's own overhead, to subtract from a measurement made at the same time.
+
+    Do not keep the result: on a busy machine the timer can cost more than a whole lease read on a quiet one.
+    """
     read = time.perf_counter_ns
     costs = []
-    for _ in range(rounds):
+    for _ in range(PROBES):
         begin = read()
         costs.append(read() - begin)
-    return sorted(costs)[rounds // 2]
+    return sorted(costs)[PROBES // 2]

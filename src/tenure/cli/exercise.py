@@ -46,7 +46,6 @@ class Exerciser:
             "linearizable_read": self._linearizable_read,
             "write": self._write,
         }
-        self._timer_ns = timer_cost_ns()
         self._at_least = 0
         self._leadership = {"term": 0, "first_write_ns": 0, "first_lease_read_ns": 0}
         self._counts = {"hits": 0, "misses": 0, "quorum_reads": 0, "writes": 0, "unknown": 0, "failed": 0, "stale": 0}
@@ -89,7 +88,7 @@ class Exerciser:
             self._counts["unknown" if error.code == "outcome_unknown" else "failed"] += 1
             self._stop.wait(IDLE_S)
             return
-        self._latencies[kind].record(max(0, duration_ns - self._timer_ns))
+        self._latencies[kind].record(max(0, duration_ns - timer_cost_ns()))
 
     def _lease_read(self) -> int:
         hit = self._coordinator.try_lease_read() is not None

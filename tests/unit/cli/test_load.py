@@ -155,6 +155,23 @@ def test_an_exerciser_finds_nothing_wrong_with_a_store_that_is_right():
     assert report["latencies"]["lease_read"]["count"] > 0
 
 
+def test_a_slow_timer_at_the_start_does_not_make_later_calls_look_free(monkeypatch):
+    group, now_ns = FakeGroup(), 0
+
+    def clock():
+        nonlocal now_ns
+        now_ns += 100 if group.value else 5000
+        return now_ns
+
+    def lease_read(*, timeout):
+        nonlocal now_ns
+        now_ns += 60
+
+    group.lease_read = lease_read
+    monkeypatch.setattr(time, "perf_counter_ns", clock)
+    assert exercised(group)["latencies"]["lease_read"]["p50_ns"] == 60
+
+
 def test_an_exerciser_reports_reads_that_lag_behind():
     group = FakeGroup()
     group.shown = lambda value: value - 1
