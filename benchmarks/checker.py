@@ -22,21 +22,21 @@ from tenure.sim.linearizability import MAX_BYTES, MAX_STEPS, Interner, encode
 
 def history(operations: int, keys: int, clients: int, think_ns: int, unknown: float, seed: int = 1) -> list[Operation]:
     """Clients around real registers: the effect falls between call and return, an unknown one any time or never."""
-    chance = random.Random(seed)
-    free_at = [chance.randrange(1000 + think_ns) for _ in range(clients)]
+    rng = random.Random(seed)
+    free_at = [rng.randrange(1000 + think_ns) for _ in range(clients)]
     planned = []
     for number in range(operations):
         client = min(range(clients), key=free_at.__getitem__)
         call = free_at[client]
-        effect = call + chance.randrange(1, 500)
-        ret = effect + chance.randrange(1, 500)
-        free_at[client] = ret + chance.randrange(think_ns) + 1
-        lost = chance.random() < unknown
+        effect = call + rng.randrange(1, 500)
+        ret = effect + rng.randrange(1, 500)
+        free_at[client] = ret + rng.randrange(think_ns) + 1
+        lost = rng.random() < unknown
         if lost:
-            effect += chance.choice([0, 5000, 1 << 60])
-        op = chance.choice(["get", "get", "set", "incr", "cas"])
-        key = f"{'c' if op == 'incr' else 'r'}{chance.randrange(keys)}"
-        if op == "get" and chance.random() < 0.3:
+            effect += rng.choice([0, 5000, 1 << 60])
+        op = rng.choice(["get", "get", "set", "incr", "cas"])
+        key = f"{'c' if op == 'incr' else 'r'}{rng.randrange(keys)}"
+        if op == "get" and rng.random() < 0.3:
             key = "c" + key[1:]
         planned.append((effect, number, client, op, key, call, ret, lost))
     held: dict[str, str] = {}
@@ -56,7 +56,7 @@ def history(operations: int, keys: int, clients: int, think_ns: int, unknown: fl
             if happens:
                 held[key] = str(out)
         else:
-            value = (held.get(key) if chance.random() < 0.7 else "other", f"v{number}")
+            value = (held.get(key) if rng.random() < 0.7 else "other", f"v{number}")
             out = value[0] == held.get(key)
             if out and happens:
                 held[key] = f"v{number}"

@@ -56,7 +56,7 @@ async def write(engine: NativeEngine, name: str) -> None:
         say("refused" if type(error) is Refused else "not taken", name)
 
 
-async def run(engine: NativeEngine, life: str, stopping: threading.Event) -> None:
+async def run(engine: NativeEngine, incarnation: str, stopping: threading.Event) -> None:
     number = 0
     while not stopping.is_set():
         if engine.state is not State.LEADER:
@@ -66,12 +66,12 @@ async def run(engine: NativeEngine, life: str, stopping: threading.Event) -> Non
         for _ in range(20):
             number += 1
             sign = "!" if number % 157 == 0 else "-" if number % 10 == 0 else "+"
-            batch.append(write(engine, f"{sign}{life}/{number}"))
+            batch.append(write(engine, f"{sign}{incarnation}/{number}"))
         await asyncio.gather(*batch)
 
 
 def main() -> None:
-    folder, id, life, *addresses = sys.argv[1:]
+    folder, id, incarnation, *addresses = sys.argv[1:]
     machine = Names()
     engine = NativeEngine(
         machine,
@@ -83,7 +83,7 @@ def main() -> None:
     )
     stopping = threading.Event()
     threading.Thread(target=lambda: (sys.stdin.readline(), stopping.set()), daemon=True).start()
-    asyncio.run(run(engine, life, stopping))
+    asyncio.run(run(engine, incarnation, stopping))
     while True:
         try:
             index = engine.linearizable_read(timeout=30)

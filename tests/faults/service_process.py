@@ -53,7 +53,7 @@ class Service:
                 self.place = tuple(event["change"][0])
             elif "anew" in event:
                 self.place = event["anew"][0]
-        self.life = len(lines)
+        self.incarnation = len(lines)
         self.over = threading.Event()
         self.store = tenure.open(
             folder / f"member-{id}",
@@ -87,7 +87,7 @@ class Service:
         number = 0
         while not self.over.is_set():
             number += 1
-            key = f"n/{self.id}-{self.life}-{number}"
+            key = f"n/{self.id}-{self.incarnation}-{number}"
             try:
                 self.store.set(key, str(number).encode(), timeout=5)
                 self.note(wrote=key)
@@ -95,27 +95,27 @@ class Service:
                 time.sleep(0.01)
 
     def hold(self) -> None:
-        chance = random.Random(self.life * 10 + self.id)
+        rng = random.Random(self.incarnation * 10 + self.id)
         while not self.over.is_set():
             wanted_ns = time.monotonic_ns()
             try:
                 with self.store.lock("one", ttl=1.0, timeout=5) as lock:
                     self.note(took=lock.token, wanted_ns=wanted_ns, at_ns=time.monotonic_ns())
-                    lock.lost.wait(chance.choice([0.001, 0.01, 0.05]))
+                    lock.lost.wait(rng.choice([0.001, 0.01, 0.05]))
                     if not lock.lost.is_set():
                         self.note(gave=lock.token, at_ns=time.monotonic_ns())
             except TenureError:
                 time.sleep(0.01)
 
     def transact(self) -> None:
-        chance = random.Random(self.life * 10 + self.id)
-        number = (self.id * 1_000_000 + self.life) * 10_000
+        rng = random.Random(self.incarnation * 10 + self.id)
+        number = (self.id * 1_000_000 + self.incarnation) * 10_000
         while not self.over.is_set():
             number += 1
             began = time.monotonic()
             epoch = int(began) // 5  # the same for all processes: no list grows for long
-            keys = chance.sample([f"t/{letter}-{epoch}" for letter in "abcde"], 2)
-            appends = keys[: chance.randrange(3)]
+            keys = rng.sample([f"t/{letter}-{epoch}" for letter in "abcde"], 2)
+            appends = keys[: rng.randrange(3)]
 
             def attempt(
                 transaction: Any, number: int = number, keys: list[str] = keys, appends: list[str] = appends,

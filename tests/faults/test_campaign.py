@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.soak.campaign.campaign import run
-from tests.soak.campaign.judges import Holding, Life, judge_holdings, judge_lives, longest_idle_s
+from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
 
 
 @pytest.mark.long
@@ -35,10 +35,10 @@ def test_the_judge_finds_two_holders() -> None:
 
 
 def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
-    def life(*reads: tuple[float, bool]) -> Life:
-        return Life("k", 2.0, 0, 1, [(int(at * 1e9), int(at * 1e9) + 1, there) for at, there in reads])
+    def expiring(*reads: tuple[float, bool]) -> ExpiringKey:
+        return ExpiringKey("k", 2.0, 0, 1, [(int(at * 1e9), int(at * 1e9) + 1, there) for at, there in reads])
 
-    assert judge_lives([life((1.0, True), (1.9, True), (2.1, False), (4.0, False))]) is None
-    assert "gone after 1.00" in str(judge_lives([life((1.0, False))]))
-    assert "still there" in str(judge_lives([life((4.0, True))]))
-    assert "there again" in str(judge_lives([life((2.1, False), (2.2, True))]))
+    assert judge_expiries([expiring((1.0, True), (1.9, True), (2.1, False), (4.0, False))]) is None
+    assert "gone after 1.00" in str(judge_expiries([expiring((1.0, False))]))
+    assert "still there" in str(judge_expiries([expiring((4.0, True))]))
+    assert "there again" in str(judge_expiries([expiring((2.1, False), (2.2, True))]))

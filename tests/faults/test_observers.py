@@ -144,7 +144,7 @@ def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
 @pytest.mark.timeout(180)
 def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a watcher misses or repeats something, a lock has two holders, or transactions are in no order."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     services = Services(tmp_path)
     try:
         for id in MEMBERS:
@@ -152,13 +152,13 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
         for id in MEMBERS:
             services.says(id, "ready")
         for _ in range(40 if long else 4):
-            time.sleep(chance.uniform(0.5, 1.5))
-            id = chance.choice(MEMBERS)
-            if chance.random() < 0.3:
-                services.pause(id, chance.uniform(0.2, 2.0))
+            time.sleep(rng.uniform(0.5, 1.5))
+            id = rng.choice(MEMBERS)
+            if rng.random() < 0.3:
+                services.pause(id, rng.uniform(0.2, 2.0))
             else:
                 services.kill(id)
-                time.sleep(chance.uniform(0.0, 1.5))
+                time.sleep(rng.uniform(0.0, 1.5))
                 services.start(id)
                 services.says(id, "ready")
         time.sleep(1.5)

@@ -27,17 +27,17 @@ class Member:
         self.folder, self.id, self.addresses = folder, id, addresses
         self.said = folder / f"said-{id}"
         self.log = folder / f"log-{id}"
-        self.lives = 0
+        self.incarnations = 0
         self.start()
 
     def start(self) -> None:
-        self.lives += 1
+        self.incarnations += 1
         command = [
             sys.executable,
             str(PROGRAM),
             str(self.folder / str(self.id)),
             str(self.id),
-            f"{self.id}.{self.lives}",
+            f"{self.id}.{self.incarnations}",
         ]
         with self.said.open("ab") as said, self.log.open("ab") as log:
             self.process = subprocess.Popen(
@@ -102,7 +102,7 @@ def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(t
                 if word not in {"holds", "error"}:
                     told.setdefault(word, set()).add(name)
         names = members[0].holds()[1]
-        print({word: len(those) for word, those in told.items()}, [one.lives for one in members], len(names))
+        print({word: len(those) for word, those in told.items()}, [one.incarnations for one in members], len(names))
         assert len(names) == len(set(names)), "something was applied twice"
         assert told["applied"] <= set(names), "what was acknowledged is lost"
         assert not {name for name in names if name[0] != "+"}, "what the machine refused, or raised over, is there"

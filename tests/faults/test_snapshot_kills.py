@@ -79,14 +79,14 @@ def live_and_die(folder: Path, seconds: float, faults: str):
 def test_at_whatever_moment_it_ends_nothing_acknowledged_is_lost(tmp_path, faults):
     source = random.Random(7)
     acked = began_with = 0
-    for life in range(8):
+    for incarnation in range(8):
         held, began_with, applied, now_acked = live_and_die(tmp_path / "host", source.uniform(0.1, 0.8), faults)
-        assert held >= acked, f"life {life}: {acked} were acknowledged, {held} are there"
-        assert applied <= 3000, f"life {life}: {applied} entries were applied again"
+        assert held >= acked, f"incarnation {incarnation}: {acked} were acknowledged, {held} are there"
+        assert applied <= 3000, f"incarnation {incarnation}: {applied} entries were applied again"
         acked = now_acked
         files = sorted(path.name for path in (tmp_path / "host").iterdir() if path.name.startswith("snap"))
         print(
-            f"life {life}: held {held}, began with snapshot {began_with}, applied {applied}, "
+            f"incarnation {incarnation}: held {held}, began with snapshot {began_with}, applied {applied}, "
             f"acknowledged {acked}, {files}"
         )
-    assert began_with > 0, "no life began with a snapshot: the test has shown nothing"
+    assert began_with > 0, "no incarnation began with a snapshot: the test has shown nothing"

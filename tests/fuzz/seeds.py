@@ -275,7 +275,7 @@ def logs() -> dict[str, bytes]:
 
 
 def histories() -> dict[str, bytes]:
-    chance = random.Random(7)
+    rng = random.Random(7)
     hard, entries, snapshot, flush = 0x00, 0x05, 0x0B, 0x0F
 
     def program(damages: list[bytes], steps: list[tuple[int, ...]]) -> bytes:
@@ -294,7 +294,7 @@ def histories() -> dict[str, bytes]:
         "voided": program([], [*writes(2, 3, 16), (snapshot, 0x8F), (flush,), (entries, 0, 4), (flush,)]),
     }
     for kind in range(8):
-        damage = struct.pack("<BBHH", kind, 1, chance.randrange(1 << 16), chance.randrange(1 << 16))
+        damage = struct.pack("<BBHH", kind, 1, rng.randrange(1 << 16), rng.randrange(1 << 16))
         found[f"damage-{kind}"] = program([damage], [*long, (snapshot, 9), (flush,), *writes(2, 1, 8)])
     return found
 

@@ -59,14 +59,14 @@ def test_the_log_has_its_seeds(made):
 
 @pytest.mark.parametrize("target", TARGETS)
 def test_truncated_and_mutated_inputs_keep_the_promises(target):
-    chance = random.Random(target)
-    for data in chance.sample(inputs := kept(target), min(8, len(inputs))):
+    rng = random.Random(target)
+    for data in rng.sample(inputs := kept(target), min(8, len(inputs))):
         for _ in range(6):
-            mutated = bytearray(data[: chance.randrange(len(data) + 1)])
-            for _ in range(chance.randrange(4) if mutated else 0):
-                mutated[chance.randrange(len(mutated))] = chance.randrange(256)
+            mutated = bytearray(data[: rng.randrange(len(data) + 1)])
+            for _ in range(rng.randrange(4) if mutated else 0):
+                mutated[rng.randrange(len(mutated))] = rng.randrange(256)
             targets.run(target, bytes(mutated))
-            targets.run(target, targets.reseal(target, bytes(mutated), chance.randrange(1 << 31)))
+            targets.run(target, targets.reseal(target, bytes(mutated), rng.randrange(1 << 31)))
 
 
 @pytest.mark.parametrize("target", ["frame", "log", "snapshot"])

@@ -303,9 +303,9 @@ def test_violation_shows_prefix_value_and_what_is_stuck(script: Script) -> None:
 def test_prefix_of_a_violation_is_itself_linearizable_and_follows_its_order() -> None:
     seen = 0
     for seed in range(200):
-        chance = random.Random(seed)
-        history = list(register_history(chance, operations=40, clients=5, keys=1, unknown=0.1))
-        history = spoil(history, chance)
+        rng = random.Random(seed)
+        history = list(register_history(rng, operations=40, clients=5, keys=1, unknown=0.1))
+        history = spoil(history, rng)
         report = check(history)
         if report.verdict is not Verdict.VIOLATION:
             continue
@@ -423,35 +423,35 @@ def applied(value: str | None, op: str, argument):  # type: ignore[no-untyped-de
 
 
 def register_history(
-    chance: random.Random, *, operations: int, clients: int, keys: int, unknown: float, values: int = 4
+    rng: random.Random, *, operations: int, clients: int, keys: int, unknown: float, values: int = 4
 ) -> Iterator[Operation]:
     """Clients with random delays around a real map: the instant of the effect lies between call and return, and an
     unknown operation may take effect long after its client gave up, or never."""
     agenda: list[tuple[int, int, Operation]] = []
     history = []
-    free_at = [chance.randrange(100) for _ in range(clients)]
+    free_at = [rng.randrange(100) for _ in range(clients)]
     for number in range(operations):
         client = min(range(clients), key=free_at.__getitem__)
         call = free_at[client]
-        effect = call + chance.randrange(60)
-        ret = effect + chance.randrange(60)
-        op = chance.choice(["set", "get", "get", "incr", "cas", "del"])
+        effect = call + rng.randrange(60)
+        ret = effect + rng.randrange(60)
+        op = rng.choice(["set", "get", "get", "incr", "cas", "del"])
         value = {
-            "set": chance.choice([str(chance.randrange(values)), f"t{chance.randrange(values)}", f"unique{number}"]),
-            "incr": chance.choice([None, 1, 2, -1]),
+            "set": rng.choice([str(rng.randrange(values)), f"t{rng.randrange(values)}", f"unique{number}"]),
+            "incr": rng.choice([None, 1, 2, -1]),
             "cas": (
-                chance.choice([None, str(chance.randrange(values)), f"t{chance.randrange(values)}"]),
-                str(chance.randrange(values)),
+                rng.choice([None, str(rng.randrange(values)), f"t{rng.randrange(values)}"]),
+                str(rng.randrange(values)),
             ),
         }.get(op)
-        status = "unknown" if chance.random() < unknown else "ok"
+        status = "unknown" if rng.random() < unknown else "ok"
         if status == "unknown":
-            effect += chance.choice([0, 0, 500, 1 << 40])
+            effect += rng.choice([0, 0, 500, 1 << 40])
             client_name: str | int = f"{client}/{number}"
         else:
             client_name = client
-        free_at[client] = ret + 1 + chance.randrange(20)
-        key = f"key{chance.randrange(keys)}"
+        free_at[client] = ret + 1 + rng.randrange(20)
+        key = f"key{rng.randrange(keys)}"
         one = Operation(client_name, op, key, value, None, call, ret, status)  # type: ignore[arg-type]
         agenda.append((effect, number, one))
         history.append(one)
@@ -468,14 +468,14 @@ def register_history(
             yield Operation(one.client, one.op, one.key, one.value, outs[number], one.call_ns, one.ret_ns, "ok")
 
 
-def spoil(history: list[Operation], chance: random.Random) -> list[Operation]:
+def spoil(history: list[Operation], rng: random.Random) -> list[Operation]:
     """Changes one answer."""
     reads = [number for number, one in enumerate(history) if one.op == "get" and one.status == "ok"]
     spoiled = list(history)
     if reads:
-        at = chance.choice(reads)
+        at = rng.choice(reads)
         one = history[at]
-        out = chance.choice([other.out for other in history if other.op == "get" and other.out != one.out] or ["none"])
+        out = rng.choice([other.out for other in history if other.op == "get" and other.out != one.out] or ["none"])
         spoiled[at] = Operation(one.client, one.op, one.key, one.value, out, one.call_ns, one.ret_ns, "ok")
     return spoiled
 
@@ -485,8 +485,8 @@ def spoil(history: list[Operation], chance: random.Random) -> list[Operation]:
 @pytest.mark.parametrize("unknown", [0.0, 0.05, 0.3])
 def test_histories_of_a_real_register_are_linearizable(clients: int, unknown: float) -> None:
     for seed in range(60):
-        chance = random.Random(f"{clients}/{unknown}/{seed}")
-        history = list(register_history(chance, operations=150, clients=clients, keys=3, unknown=unknown))
-        chance.shuffle(history)
+        rng = random.Random(f"{clients}/{unknown}/{seed}")
+        history = list(register_history(rng, operations=150, clients=clients, keys=3, unknown=unknown))
+        rng.shuffle(history)
         report = check(history)
         assert report.verdict is Verdict.LINEARIZABLE, (seed, report.violation and report.violation.render())

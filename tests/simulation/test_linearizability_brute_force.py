@@ -130,43 +130,43 @@ def test_agrees_with_every_permutation(history: list[Operation]) -> None:
     agrees(history, by_permutation(history))
 
 
-def random_history(chance: random.Random, size: int, ops: Sequence[str], texts: Sequence[str]) -> list[Operation]:
+def random_history(rng: random.Random, size: int, ops: Sequence[str], texts: Sequence[str]) -> list[Operation]:
     """Answers drawn at random along one serial run that is then disturbed: about half are linearizable."""
     value: Register = None
     history = []
     now = 0
     for number in range(size):
-        op = chance.choice(ops)
+        op = rng.choice(ops)
         argument: object = None
         if op == "set":
-            argument = chance.choice([*texts, f"unique{number}"])
+            argument = rng.choice([*texts, f"unique{number}"])
         elif op == "incr":
-            argument = chance.choice([1, 1, 2, -1])
+            argument = rng.choice([1, 1, 2, -1])
         elif op == "cas":
-            argument = (chance.choice([None, *texts]), chance.choice([*texts, f"unique{number}"]))
+            argument = (rng.choice([None, *texts]), rng.choice([*texts, f"unique{number}"]))
         out: object = None
         asked = Operation(0, op, "k", argument, None, 0, 0, "unknown")  # type: ignore[arg-type]
         for candidate in (None, *texts, *range(-4, 10), "error", True, False, value):
             if op != "set" and fits_type(op, candidate) and step(value, replace(asked, out=candidate, status="ok"))[0]:
                 out = candidate
                 break
-        unknown = chance.random() < 0.35
-        if not unknown or chance.random() < 0.5:
+        unknown = rng.random() < 0.35
+        if not unknown or rng.random() < 0.5:
             value = step(value, asked)[1]
-        now += chance.randrange(4)
-        call = now - chance.randrange(12)
-        ret = now + chance.randrange(12)
+        now += rng.randrange(4)
+        call = now - rng.randrange(12)
+        ret = now + rng.randrange(12)
         if op == "incr" and out is None:
             out = 0
         history.append(Operation(0, op, "k", argument, out, call, ret, "unknown" if unknown else "ok"))  # type: ignore[arg-type]
-    for _ in range(chance.choice([0, 1, 2])):
+    for _ in range(rng.choice([0, 1, 2])):
         answered = [number for number, one in enumerate(history) if one.op != "set" and one.status == "ok"]
         if answered:
-            at = chance.choice(answered)
+            at = rng.choice(answered)
             choices = [
                 out for out in (None, *texts, 1, 2, 3, "error", 0, True, False) if fits_type(history[at].op, out)
             ]
-            history[at] = replace(history[at], out=chance.choice(choices))
+            history[at] = replace(history[at], out=rng.choice(choices))
     return history
 
 
@@ -195,9 +195,9 @@ MIXES = [
 def test_agrees_with_plain_search_on_longer_histories() -> None:
     told = {True: 0, False: 0}
     for seed in range(4000):
-        chance = random.Random(seed)
+        rng = random.Random(seed)
         ops, texts = MIXES[seed % len(MIXES)]
-        history = random_history(chance, chance.randrange(4, 13), ops, texts)
+        history = random_history(rng, rng.randrange(4, 13), ops, texts)
         expected = by_wing_gong(history)
         told[expected] += 1
         agrees(history, expected)
@@ -206,7 +206,7 @@ def test_agrees_with_plain_search_on_longer_histories() -> None:
 
 def test_slow_checkers_agree_with_each_other() -> None:
     for seed in range(300):
-        chance = random.Random(seed)
+        rng = random.Random(seed)
         ops, texts = MIXES[seed % len(MIXES)]
-        history = random_history(chance, 5, ops, texts)
+        history = random_history(rng, 5, ops, texts)
         assert by_wing_gong(history) is by_permutation(history)

@@ -48,10 +48,14 @@ cdef class EarlierMachine(NativeMachine):
         """As `read`, several keys at one instant; UNDECIDED when one of them is."""
         return self.get_many(keys, is_settled(basis, wall_ms), now_ms=wall_ms)
 
+    def life(self, bytes key not None, bint settled=True, uint32_t database=0):
+        """The earlier name of `ttl_ms`."""
+        return self.ttl_ms(key, settled, database)
+
     def read_life(self, bytes key not None, int basis, *, wall_ms: int | None = None):
         """Like `read`, for the key's remaining TTL in milliseconds: -1 if it has none, None if the key does not exist."""
         if wall_ms is None:
-            return self.life(key, is_settled(basis, wall_ms))
+            return self.ttl_ms(key, is_settled(basis, wall_ms))
         end_ms = self.expiry(key, now_ms=wall_ms)
         return end_ms - wall_ms if end_ms else -1 if end_ms == 0 else None
 

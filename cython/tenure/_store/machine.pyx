@@ -440,7 +440,7 @@ cdef class KeyValueMachine(EarlierMachine):
                 raise TypeError(f"a key is bytes, not {type(key).__name__}")
         return view_get_many(<View>self.view, database, tuple(keys), settled)
 
-    def life(self, bytes key not None, bint settled=True, uint32_t database=0):
+    def ttl_ms(self, bytes key not None, bint settled=True, uint32_t database=0):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key; UNDECIDED as with `get`."""
         cdef Key name
         key_of(key, &name)

@@ -316,7 +316,7 @@ cdef class View:
     def get_many(self, list keys not None, bint settled=True, uint32_t database=0):
         return view_get_many(self, database, tuple(keys), settled)
 
-    def life(self, bytes key not None, bint settled=True, uint32_t database=0):
+    def ttl_ms(self, bytes key not None, bint settled=True, uint32_t database=0):
         cdef Key name
         key_of(key, &name)
         return view_ttl_ms(self, database, name, settled)

@@ -1,5 +1,5 @@
 from collections.abc import Iterable
-from typing import Literal
+from typing import Literal, overload
 
 from typing_extensions import disjoint_base
 
@@ -15,6 +15,10 @@ class EarlierMachine(NativeMachine):
     def read_many(
         self, keys: list[bytes], basis: int, *, wall_ms: int | None = None
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
+    @overload
+    def life(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> int | None: ...
+    @overload
+    def life(self, key: bytes, settled: bool, database: int = 0) -> int | Literal[Answer.UNDECIDED] | None: ...
     def read_life(
         self, key: bytes, basis: int, *, wall_ms: int | None = None
     ) -> int | Literal[Answer.UNDECIDED] | None: ...

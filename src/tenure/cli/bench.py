@@ -83,7 +83,7 @@ def bench(
         leave("tenure: the table needs the extra `cli`: pip install 'tenure[cli]'", EXIT_MISSING_EXTRA)
     if plot_directory is not None:
         require_matplotlib()
-    from tenure._bench import beside_etcd
+    from tenure._bench import etcd_comparison
     from tenure._bench import groups as many
     from tenure._bench import redis_types as types
     from tenure._bench.processes import RemoteFailure
@@ -93,7 +93,7 @@ def bench(
     if not console.is_terminal and "COLUMNS" not in os.environ:
         console.width = FILE_COLUMNS
     try:
-        others = {types.run: redis_types, many.run: groups, beside_etcd.run: etcd}
+        others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
         chosen = [suite for suite, wanted in others.items() if wanted]
         if len(chosen) > 1:
             raise click.UsageError("one thing instead of the usual ones, not several")

@@ -107,11 +107,11 @@ class MemberBackend(Backend):
     def ttl_ms(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
         deadline = self._fence(timeout_s)
-        found = self._machine.life(key, False)
+        found = self._machine.ttl_ms(key, False)
         if found is not UNDECIDED:
             return found
         self._settle(commands.settle((key,)), deadline)
-        return self._machine.life(key, True)
+        return self._machine.ttl_ms(key, True)
 
     def hold(self, timeout_s: float | None, database: int = 0) -> HeldState:
         """See `Backend`."""
@@ -170,11 +170,11 @@ class MemberBackend(Backend):
     async def ttl_ms_for_asyncio(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
         deadline = await self._fence_for_asyncio(timeout_s)
-        found = self._machine.life(key, False)
+        found = self._machine.ttl_ms(key, False)
         if found is not UNDECIDED:
             return found
         await self._settle_for_asyncio(commands.settle((key,)), deadline)
-        return self._machine.life(key, True)
+        return self._machine.ttl_ms(key, True)
 
     async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
         """See `Backend`."""

@@ -30,7 +30,7 @@ def judge(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str 
     found = {one.number: one for one in history}
     for key, numbers in final.items():
         if len(set(numbers)) != len(numbers):
-            return f"{key}: somebody was carried out twice: {numbers}"
+            return f"{key}: a transaction took effect twice: {numbers}"
         for number in numbers:
             if number not in found or key not in found[number].appends:
                 return f"{key}: {number} was never written"

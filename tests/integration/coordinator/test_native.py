@@ -180,33 +180,33 @@ def test_the_view_for_asyncio(cluster):
 
 def test_a_ttl_can_be_set_changed_and_removed(cluster):
     kv = cluster.leader().kv
-    kv.set(b"life", b"v", ex=100)
-    assert 99 < kv.ttl(b"life") <= 100
-    kv.set(b"life", b"v", px=50_000)
-    assert 49 < kv.ttl(b"life") <= 50
-    assert kv.persist(b"life")
-    assert not kv.persist(b"life")
-    assert kv.ttl(b"life") == math.inf
+    kv.set(b"ttl", b"v", ex=100)
+    assert 99 < kv.ttl(b"ttl") <= 100
+    kv.set(b"ttl", b"v", px=50_000)
+    assert 49 < kv.ttl(b"ttl") <= 50
+    assert kv.persist(b"ttl")
+    assert not kv.persist(b"ttl")
+    assert kv.ttl(b"ttl") == math.inf
     assert kv.ttl(b"no such key") is None
     assert not kv.expire(b"no such key", ex=5)
-    assert kv.expire(b"life", ex=30, nx=True)
-    assert not kv.expire(b"life", ex=90, nx=True)
-    assert not kv.expire(b"life", ex=20, gt=True)
-    assert kv.expire(b"life", ex=40, gt=True, xx=True)
-    assert kv.expire(b"life", px=9_500, lt=True)
-    assert 9 < kv.ttl(b"life") <= 9.5
-    kv.set(b"life", b"v")
-    assert kv.ttl(b"life") == math.inf
+    assert kv.expire(b"ttl", ex=30, nx=True)
+    assert not kv.expire(b"ttl", ex=90, nx=True)
+    assert not kv.expire(b"ttl", ex=20, gt=True)
+    assert kv.expire(b"ttl", ex=40, gt=True, xx=True)
+    assert kv.expire(b"ttl", px=9_500, lt=True)
+    assert 9 < kv.ttl(b"ttl") <= 9.5
+    kv.set(b"ttl", b"v")
+    assert kv.ttl(b"ttl") == math.inf
     assert kv.set_if_absent(b"lease", b"me", ex=60)
     assert not kv.set_if_absent(b"lease", b"you", ex=90)
     assert kv.ttl(b"lease") <= 60
     assert kv.compare_and_set(b"lease", b"me", b"me again", px=90_000)
     assert kv.ttl(b"lease") > 80
-    kv.delete(b"life", b"lease")
+    kv.delete(b"ttl", b"lease")
 
 
 @pytest.mark.parametrize(
-    "life",
+    "ttl",
     [
         {"ex": 0},
         {"ex": -1},
@@ -219,16 +219,16 @@ def test_a_ttl_can_be_set_changed_and_removed(cluster):
         {"ex": 1, "px": 1},
     ],
 )
-def test_an_invalid_ttl_is_refused(cluster, life):
+def test_an_invalid_ttl_is_refused(cluster, ttl):
     kv = cluster.leader().kv
-    for call in (kv.set, kv.set_if_absent, lambda k, _, **life: kv.expire(k, **life)):
+    for call in (kv.set, kv.set_if_absent, lambda k, _, **ttl: kv.expire(k, **ttl)):
         with pytest.raises(InvalidArgument):
-            call(b"no life", b"", **life)
+            call(b"no ttl", b"", **ttl)
     for flags in ({"nx": True, "gt": True}, {"gt": True, "lt": True}):
         with pytest.raises(InvalidArgument):
-            kv.expire(b"no life", ex=1, **flags)
+            kv.expire(b"no ttl", ex=1, **flags)
     with pytest.raises(InvalidArgument):
-        kv.expire(b"no life")
+        kv.expire(b"no ttl")
 
 
 def test_a_key_expires_on_time_on_every_member_and_is_removed(cluster):
@@ -266,10 +266,10 @@ def test_an_idle_group_writes_no_entries_to_advance_its_time(cluster):
 
 def test_a_follower_reads_a_key_and_its_ttl_long_before_it_expires(cluster):
     leader, (follower, _) = cluster.leader(), cluster.followers()
-    leader.kv.set(b"lives", b"v", ex=1000)
-    assert follower.kv.get(b"lives", timeout=10) == b"v"
-    assert 990 < follower.kv.ttl(b"lives", timeout=10) <= 1000
-    leader.kv.delete(b"lives")
+    leader.kv.set(b"expiring", b"v", ex=1000)
+    assert follower.kv.get(b"expiring", timeout=10) == b"v"
+    assert 990 < follower.kv.ttl(b"expiring", timeout=10) <= 1000
+    leader.kv.delete(b"expiring")
 
 
 def test_a_command_too_large_for_an_atomic_write_does_not_fail_others_in_its_batch(cluster):

@@ -260,7 +260,7 @@ def test_losing_leadership_is_told_once_and_in_order(three):
 FAR_NS = 3600 * 10**9
 
 
-def standing_lease(engine):
+def dependent_lease(engine):
     """A lease of an hour that is registered with a leader, and the function that unregisters it."""
     lease = Lease()
     take_back = engine.register_leader_loss_callback(lease)
@@ -272,8 +272,8 @@ def test_a_registered_lease_ends_before_any_callback_runs(three):
     leader = three.leader()
     seen, told = [], threading.Event()
     leader.register_leader_loss_callback(lambda: (seen.append(lease.valid()), told.set()))
-    lease, _ = standing_lease(leader)
-    other, take_back = standing_lease(leader)
+    lease, _ = dependent_lease(leader)
+    other, take_back = dependent_lease(leader)
     take_back()
     take_back()
     leader.linearizable_read()  # queued after the deregistration, so that is done by now
@@ -296,7 +296,7 @@ def test_a_lease_registered_on_a_follower_is_withdrawn_at_once(three):
 def test_the_end_of_the_engine_closes_a_registered_lease(one, graceful):
     engine = one.engines[1]
     engine.wait_for_leader(timeout=10)
-    lease, take_back = standing_lease(engine)
+    lease, take_back = dependent_lease(engine)
     engine.close(graceful=graceful)
     assert lease.generation == 0
     take_back()

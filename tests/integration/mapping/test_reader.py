@@ -22,8 +22,8 @@ def test_every_read_agrees_with_the_machine(member):
     member.engine.propose(encode([b"RPUSH", b"list", b"1"]))
     keys = [KEYS[7], b"large", b"expiring", b"missing"]
     assert reader.get_many(keys) == [reader.get(key) for key in keys] == machine.get_many(keys)
-    assert (reader.life(b"list"), reader.life(b"missing")) == (-1, None)
-    assert 0 < reader.life(b"expiring") <= 1_000_000
+    assert (reader.ttl_ms(b"list"), reader.ttl_ms(b"missing")) == (-1, None)
+    assert 0 < reader.ttl_ms(b"expiring") <= 1_000_000
     assert (reader.count(), reader.version, reader.state_hash) == (1003, machine.version, machine.state_hash)
     assert machine.date_ms() <= reader.date_ms() <= machine.date_ms()
     assert reader.hold().page(b"key:", None) == machine.hold().page(b"key:", None)
@@ -58,12 +58,12 @@ def test_lease_reads_follow_their_cell(member):
 
 
 def test_snapshots_keep_their_states_in_any_order_of_release(member):
-    reader, chance, held = attach(member), random.Random(1), []
+    reader, rng, held = attach(member), random.Random(1), []
     for number in range(1, 60):
-        member.write_round(number, chance.choice([30, 100]))
-        held += [(number, reader.hold()) for _ in range(chance.randrange(4))]
-        chance.shuffle(held)
-        while held and (number % 20 == 0 or chance.random() < 0.5):
+        member.write_round(number, rng.choice([30, 100]))
+        held += [(number, reader.hold()) for _ in range(rng.randrange(4))]
+        rng.shuffle(held)
+        while held and (number % 20 == 0 or rng.random() < 0.5):
             then, state = held.pop()
             assert round_of([value for _, value in state.page(b"", None)[0]]) == then
             del state

@@ -72,13 +72,13 @@ def writing(server, keys=100):
     stop = threading.Event()
 
     def write():
-        dice = random.Random(1)
+        rng = random.Random(1)
         with Client(server.port) as client:
             while not stop.wait(0.02):
-                pipe = client.pipeline(transaction=dice.random() < 0.5)
-                for line in dice.choices(CREATE + CHANGE, k=20):
-                    n = str(dice.randrange(keys // len(CREATE)))
-                    pipe.execute_command(*line.format(n=n, r=dice.randrange(10**6)).split())
+                pipe = client.pipeline(transaction=rng.random() < 0.5)
+                for line in rng.choices(CREATE + CHANGE, k=20):
+                    n = str(rng.randrange(keys // len(CREATE)))
+                    pipe.execute_command(*line.format(n=n, r=rng.randrange(10**6)).split())
                 pipe.incr("rounds").execute()
 
     with ThreadPoolExecutor(1) as pool:

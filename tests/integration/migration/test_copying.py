@@ -211,13 +211,13 @@ def test_a_damaged_file_is_refused_with_place_and_reason_before_anything_is_writ
 
 @pytest.mark.long
 def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
-    source, dice, refused = start(), random.Random(1), 0
+    source, rng, refused = start(), random.Random(1), 0
     fill(source, 10)
     source.delete("dense", *source("KEYS large*"))
     whole = saved(source).read_bytes()[:-8]
     for _ in range(1000):
         data = bytearray(whole)
-        data[dice.randrange(len(data))] = dice.randrange(256)
+        data[rng.randrange(len(data))] = rng.randrange(256)
         try:
             for entry in DumpFile(io.BytesIO(data + bytes(8)), "dump", 0).entries(Notes(), "reading"):
                 contents(entry.value)

@@ -37,7 +37,7 @@ numbers = st.sampled_from(
 )
 values = st.one_of(numbers, st.binary(max_size=20), st.sampled_from([b"x" * 1000]))
 # TTLs that cannot expire during a test, instants long past, and values that are no valid TTL.
-lives = st.sampled_from(
+ttls = st.sampled_from(
     [
         b"1000",
         b"100000",
@@ -54,10 +54,10 @@ lives = st.sampled_from(
         b"",
     ]
 )
-life_words = st.sampled_from([b"EX", b"px", b"ExAt", b"PXAT"])
+ttl_options = st.sampled_from([b"EX", b"px", b"ExAt", b"PXAT"])
 set_option = st.one_of(
     st.sampled_from([[b"NX"], [b"xx"], [b"GET"], [b"KEEPTTL"], [b"bogus"], [b"EX"]]),
-    st.tuples(life_words, lives).map(list),
+    st.tuples(ttl_options, ttls).map(list),
 )
 
 
@@ -73,7 +73,7 @@ expiry_options = st.lists(st.sampled_from([b"NX", b"xx", b"GT", b"Lt", b"bogus"]
 
 
 def expiring(name: str) -> st.SearchStrategy[list[bytes]]:
-    return st.tuples(keys, lives, expiry_options).map(lambda t: [name.encode(), t[0], t[1], *t[2]])
+    return st.tuples(keys, ttls, expiry_options).map(lambda t: [name.encode(), t[0], t[1], *t[2]])
 
 
 commands = st.one_of(
@@ -83,8 +83,8 @@ commands = st.one_of(
         lambda t: [b"SET", t[0], t[1], *itertools.chain(*t[2])]
     ),
     command("SETNX", keys, values),
-    command("SETEX", keys, lives, values),
-    command("PSETEX", keys, lives, values),
+    command("SETEX", keys, ttls, values),
+    command("PSETEX", keys, ttls, values),
     command("GETSET", keys, values),
     command("GETDEL", keys),
     listed("MGET", keys),

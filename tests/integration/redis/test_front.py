@@ -344,10 +344,10 @@ def test_a_client_with_too_much_under_way_is_not_read(tmp_path: Path, io_threads
 
 def test_garbage_does_no_harm(shared: Cluster) -> None:
     port = shared.leader().port
-    chance = random.Random(7)
+    rng = random.Random(7)
     for _ in range(200):
         with Wire(port) as wire:
-            data = bytes(chance.choices(b"*$0123456789\r\n GETSET\"'\x00\xff", k=chance.randrange(1, 400)))
+            data = bytes(rng.choices(b"*$0123456789\r\n GETSET\"'\x00\xff", k=rng.randrange(1, 400)))
             wire.send(data)
             wire.socket.shutdown(socket.SHUT_WR)
             while wire.socket.recv(65536):

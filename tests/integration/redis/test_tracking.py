@@ -175,10 +175,10 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
     stop = threading.Event()
 
     def write(port: int, seed: int) -> None:
-        chance = random.Random(seed)
+        rng = random.Random(seed)
         with redis.Redis(port=port) as client:
             while not stop.is_set():
-                client.incrby(chance.choice(names), chance.randrange(10))
+                client.incrby(rng.choice(names), rng.randrange(10))
 
     ports = [one.port for one in shared.members.values()]
     writers = [threading.Thread(target=write, args=(port, seed)) for seed, port in enumerate(ports)]

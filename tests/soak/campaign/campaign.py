@@ -32,7 +32,15 @@ from tests.faults.clients import Book, Connection, Load, NoAnswerError
 from tests.faults.cluster import ROOT, Cluster, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines
 from tests.integration.redis.wire import Error, Wire
-from tests.soak.campaign.judges import LATE_S, MOST, Holding, Life, judge_holdings, judge_lives, longest_idle_s
+from tests.soak.campaign.judges import (
+    LATE_S,
+    MOST,
+    ExpiringKey,
+    Holding,
+    judge_expiries,
+    judge_holdings,
+    longest_idle_s,
+)
 from tests.soak.campaign.workers import HOLD_S, LONG, SHORT, TTL_S
 
 from tenure.sim.history import read_history
@@ -75,7 +83,7 @@ class Campaign:
         self.source = random.Random(seed)
         self.result = Result(seed)
         self.book = Book(folder / "history.jsonl")
-        self.lives: list[Life] = []
+        self.expiring_keys: list[ExpiringKey] = []
         self.holdings: list[Holding] = []
         self.over = threading.Event()
         self.trouble: list[BaseException] = []
@@ -110,18 +118,18 @@ class Campaign:
         while not self.over.is_set():
             number += 1
             ttl_s = source.uniform(0.5, 2.5)
-            life = Life(f"life/{source.random():.9f}", ttl_s, time.monotonic_ns(), 0)
-            if self.redis(source, "SET", life.key, "x", "PX", int(ttl_s * 1000)) != b"OK":
+            expiring = ExpiringKey(f"expiring/{source.random():.9f}", ttl_s, time.monotonic_ns(), 0)
+            if self.redis(source, "SET", expiring.key, "x", "PX", int(ttl_s * 1000)) != b"OK":
                 continue
-            life.ret_ns = time.monotonic_ns()
+            expiring.ret_ns = time.monotonic_ns()
             until_s = time.monotonic() + ttl_s * MOST + LATE_S + 0.5
             while time.monotonic() < until_s:
                 call_ns = time.monotonic_ns()
-                value = self.redis(source, "GET", life.key)
+                value = self.redis(source, "GET", expiring.key)
                 if not isinstance(value, Exception):
-                    life.reads.append((call_ns, time.monotonic_ns(), value is not None))
+                    expiring.reads.append((call_ns, time.monotonic_ns(), value is not None))
                 time.sleep(source.uniform(0.05, 0.3))
-            self.lives.append(life)
+            self.expiring_keys.append(expiring)
 
     def redis(self, source: random.Random, *words: str | int) -> Any:
         """The reply of some member; an exception where there is none, or an error."""
@@ -251,7 +259,7 @@ class Campaign:
             self.book.operations += read_history(path)
         operations["of forked workers"] = len(self.book.operations) - operations["in members"]
         operations["in pipelines"] = len(self.pipelines.history)
-        operations["reads of keys that end"] = sum(len(life.reads) for life in self.lives)
+        operations["reads of expiring keys"] = sum(len(expiring.reads) for expiring in self.expiring_keys)
         for path in self.folder.glob("holdings-*.jsonl"):
             self.holdings += [Holding(*json.loads(line)) for line in path.read_text().splitlines()]
         operations["holdings of locks"] = len(self.holdings)
@@ -260,7 +268,7 @@ class Campaign:
             self.judge_values(),
             judge_pipelines(self.pipelines.history),
             judge_holdings(self.holdings),
-            judge_lives(self.lives),
+            judge_expiries(self.expiring_keys),
         ]
         idle_s = longest_idle_s(self.holdings, SHORT, calm_from_ns, calm_to_ns)
         if idle_s > TTL_S / 2:

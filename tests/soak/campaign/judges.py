@@ -25,7 +25,7 @@ class Holding:
 
 
 @dataclass(slots=True)
-class Life:
+class ExpiringKey:
     """A key that got a TTL between two instants, and its reads: (call time, answer time, whether it was found)."""
 
     key: str
@@ -56,20 +56,22 @@ def longest_idle_s(holdings: list[Holding], lock: str, begin_ns: int, end_ns: in
     return max(later[0] - earlier[1] for earlier, later in pairwise(edges)) / 1e9
 
 
-def judge_lives(lives: list[Life]) -> str | None:
+def judge_expiries(expiring_keys: list[ExpiringKey]) -> str | None:
     """Describe keys that expired too early or too late, or return None."""
-    for life in lives:
-        surely_there_ns = life.call_ns + int(life.ttl_s * LEAST * 1e9)
-        surely_gone_ns = life.ret_ns + int((life.ttl_s * MOST + LATE_S) * 1e9)
+    for expiring in expiring_keys:
+        surely_there_ns = expiring.call_ns + int(expiring.ttl_s * LEAST * 1e9)
+        surely_gone_ns = expiring.ret_ns + int((expiring.ttl_s * MOST + LATE_S) * 1e9)
         gone_ns = None
-        for call_ns, ret_ns, there in sorted(life.reads):
-            after_s = (call_ns - life.call_ns) / 1e9
+        for call_ns, ret_ns, there in sorted(expiring.reads):
+            after_s = (call_ns - expiring.call_ns) / 1e9
             if not there and ret_ns < surely_there_ns:
-                return f"{life.key} should live for {life.ttl_s:.1f} s and was gone after {after_s:.2f} s"
+                return f"{expiring.key} should live for {expiring.ttl_s:.1f} s and was gone after {after_s:.2f} s"
             if there and call_ns > surely_gone_ns:
-                return f"{life.key} should live for {life.ttl_s:.1f} s and was still there after {after_s:.2f} s"
+                return (
+                    f"{expiring.key} should live for {expiring.ttl_s:.1f} s and was still there after {after_s:.2f} s"
+                )
             if there and gone_ns is not None and call_ns > gone_ns:
-                return f"{life.key} had ended, and was there again after {after_s:.2f} s"
+                return f"{expiring.key} had expired, and was there again after {after_s:.2f} s"
             if not there:
                 gone_ns = min(ret_ns, gone_ns or ret_ns)
     return None

@@ -30,7 +30,7 @@ class DatedSpace(MemorySpace):
             del self.ends[key]
             self.state.pop(key, None)
 
-        def with_lives(writer):
+        def with_ttls(writer):
             put = writer.put
 
             def put_for(key, value, ttl_ms=0):
@@ -41,7 +41,7 @@ class DatedSpace(MemorySpace):
             writer.put = put_for
             return function(writer)
 
-        return await super().write(with_lives)
+        return await super().write(with_ttls)
 
 
 @pytest.fixture

@@ -119,20 +119,20 @@ def test_a_command_does_what_it_did(before, done, after):
 
 def test_effects_follow_any_commands():
     """Fails when an effect says something else than what the old store did: random commands on few keys."""
-    chance = random.Random(17)
+    rng = random.Random(17)
     old, new = FirstStore(), StoreByHand()
     keys = [b"a", b"b", b"c"]
     for index in range(1, 3000):
-        opcode = chance.choice([one for one in Opcode if one not in (Opcode.BATCH, Opcode.CEILING)])
+        opcode = rng.choice([one for one in Opcode if one not in (Opcode.BATCH, Opcode.CEILING)])
         count = {Opcode.FLUSHALL: 0, Opcode.CAS: 3, Opcode.SETNX: 2, Opcode.SET: 2, Opcode.GETSET: 2}.get(opcode, 1)
-        arguments = [chance.choice(keys), *(b"%d" % chance.randrange(3) for _ in range(count - 1))][:count]
+        arguments = [rng.choice(keys), *(b"%d" % rng.randrange(3) for _ in range(count - 1))][:count]
         if opcode in (Opcode.MSET, Opcode.APPEND):
             arguments.append(b"1")
         if opcode is Opcode.INCRBY:
-            arguments.append(delta(chance.randrange(-9, 9)))
+            arguments.append(delta(rng.randrange(-9, 9)))
         instant = 0
-        if opcode is Opcode.EXPIREAT or (opcode is Opcode.SET and chance.random() < 0.5):
-            instant = NOW_MS + index + chance.randrange(-5, 50)
+        if opcode is Opcode.EXPIREAT or (opcode is Opcode.SET and rng.random() < 0.5):
+            instant = NOW_MS + index + rng.randrange(-5, 50)
         data = command(opcode, *arguments, hint=NOW + (index << 16), instant=instant)
         assert parse(data) is not None
         assert new.apply(index, 1, entry(1, None, old.apply(data))) == 0
@@ -572,13 +572,13 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
     assert finish_upgrade(directory)[0] == 0
     whole_s = time.monotonic() - began
     meant = state_of(directory).digest
-    chance = random.Random(17)
+    rng = random.Random(17)
     found = []
     for _ in range(20):
         shutil.rmtree(directory)
         shutil.copytree(pristine, directory)
         with start_upgrade(directory) as process:
-            time.sleep(whole_s * chance.uniform(0.2, 1.0))
+            time.sleep(whole_s * rng.uniform(0.2, 1.0))
             process.kill()
         found.append((directory / "upgraded").exists())
         code, out, err = finish_upgrade(directory)

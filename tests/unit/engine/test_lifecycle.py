@@ -21,24 +21,24 @@ from .fake_core import FakeCore
 
 def test_closing_twice_stops_the_host_once():
     core = FakeCore()
-    life = Lifecycle(core, 1.0)
-    life.check()
-    life.close()
-    life.close()
+    lifecycle = Lifecycle(core, 1.0)
+    lifecycle.check()
+    lifecycle.close()
+    lifecycle.close()
     assert len(core.closed_with) == 1
-    assert life.ended
+    assert lifecycle.ended
     with pytest.raises(Closed):
-        life.check()
+        lifecycle.check()
 
 
 def test_concurrent_closes_all_return_after_the_one_shutdown():
     core = FakeCore(close_takes_s=0.2)
-    life = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, 5.0)
     returned = []
 
     def close():
-        life.close()
-        returned.append(life.ended)
+        lifecycle.close()
+        returned.append(lifecycle.ended)
 
     threads = [threading.Thread(target=close) for _ in range(8)]
     for thread in threads:
@@ -51,22 +51,22 @@ def test_concurrent_closes_all_return_after_the_one_shutdown():
 
 def test_patience_that_runs_out_makes_the_end_come_at_once():
     core = FakeCore(close_takes_s=60)
-    life = Lifecycle(core, 60.0)
+    lifecycle = Lifecycle(core, 60.0)
     began = time.monotonic()
-    life.close(timeout=0.05)
-    assert life.ended
+    lifecycle.close(timeout=0.05)
+    assert lifecycle.ended
     assert core.hurried.is_set()
     assert time.monotonic() - began < 2
 
 
 def test_a_second_closer_may_hasten_the_first():
     core = FakeCore(close_takes_s=60)
-    life = Lifecycle(core, 60.0)
-    first = threading.Thread(target=life.close)
+    lifecycle = Lifecycle(core, 60.0)
+    first = threading.Thread(target=lifecycle.close)
     first.start()
     while not core.closed_with:
         time.sleep(0.001)
-    life.close(graceful=False)
+    lifecycle.close(graceful=False)
     first.join(2)
     assert not first.is_alive()
 
@@ -84,20 +84,20 @@ def test_a_host_that_does_not_stop_is_reported(monkeypatch):
     core = FakeCore()
     release = threading.Event()
     core.close = lambda at_once, limit_ns: release.wait(10)
-    life = Lifecycle(core, 0.05)
+    lifecycle = Lifecycle(core, 0.05)
     with pytest.raises(Timeout):
-        life.close()
+        lifecycle.close()
     release.set()
-    life.close()
+    lifecycle.close()
 
 
 def test_ctrl_c_while_closing_makes_the_end_come_at_once(monkeypatch):
     core = FakeCore(close_takes_s=60)
-    life = Lifecycle(core, 60.0)
-    wait = life._ended.wait
-    monkeypatch.setattr(life._ended, "wait", lambda timeout: (_ for _ in ()).throw(KeyboardInterrupt))
+    lifecycle = Lifecycle(core, 60.0)
+    wait = lifecycle._ended.wait
+    monkeypatch.setattr(lifecycle._ended, "wait", lambda timeout: (_ for _ in ()).throw(KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
-        life.close()
+        lifecycle.close()
     assert wait(2)
     assert core.hurried.is_set() or core.closed_with[0][0]
 
@@ -130,11 +130,11 @@ class CtrlC:
 @pytest.mark.parametrize("at", range(1, 30))
 def test_ctrl_c_at_any_line_of_a_close_does_not_keep_the_next_one_from_ending(at):
     core = FakeCore()
-    life = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, 1.0)
     with contextlib.suppress(KeyboardInterrupt), CtrlC(at, "close", "begin"):
-        life.close()
-    life.close()
-    assert life.ended
+        lifecycle.close()
+    lifecycle.close()
+    assert lifecycle.ended
     assert len(core.closed_with) == 1
 
 
@@ -142,19 +142,19 @@ def test_a_signal_handler_may_close_what_its_thread_is_closing_wherever_it_is():
     closing = []
 
     def handler(*_):
-        for life in closing:
-            life.close()
+        for lifecycle in closing:
+            lifecycle.close()
 
     before = signal.signal(signal.SIGALRM, handler)
     try:
         deadline = time.monotonic() + 4
         while time.monotonic() < deadline:
-            life = Lifecycle(FakeCore(), 5.0)
-            closing.append(life)
+            lifecycle = Lifecycle(FakeCore(), 5.0)
+            closing.append(lifecycle)
             signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-6, 3e-4))
-            life.close()
+            lifecycle.close()
             closing.clear()
-            assert life.ended
+            assert lifecycle.ended
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
@@ -172,86 +172,86 @@ def test_a_limit_may_be_as_large_as_one_likes(limit_s):
 
 def test_a_limit_that_is_no_number_is_refused_and_ends_nothing():
     core = FakeCore()
-    life = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, 1.0)
     with pytest.raises(InvalidArgument, match="timeout"):
-        life.close(timeout=math.nan)
-    life.check()
-    life.close()
+        lifecycle.close(timeout=math.nan)
+    lifecycle.check()
+    lifecycle.close()
 
 
 def test_a_host_is_stopped_even_if_the_drain_check_raises():
     core = FakeCore()
-    life = Lifecycle(core, 1.0)
-    life.before_stop(lambda: 1 / 0)
-    life.close()
+    lifecycle = Lifecycle(core, 1.0)
+    lifecycle.before_stop(lambda: 1 / 0)
+    lifecycle.close()
     assert len(core.closed_with) == 1
 
 
 def test_a_graceful_end_waits_for_what_was_accepted():
     core = FakeCore()
-    life = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, 5.0)
     looks = []
-    life.before_stop(lambda: len(looks) > 3 or looks.append(core.closed_with[:]))
-    life.close()
+    lifecycle.before_stop(lambda: len(looks) > 3 or looks.append(core.closed_with[:]))
+    lifecycle.close()
     assert looks == [[]] * 4
 
 
 def test_an_end_at_once_does_not():
     core = FakeCore()
-    life = Lifecycle(core, 5.0)
-    life.before_stop(lambda: False)
+    lifecycle = Lifecycle(core, 5.0)
+    lifecycle.before_stop(lambda: False)
     began = time.monotonic()
-    life.close(graceful=False)
+    lifecycle.close(graceful=False)
     assert time.monotonic() - began < 2
 
 
 def test_a_pump_that_closes_its_own_engine_does_not_wait_for_itself():
     core = FakeCore()
-    life = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, 5.0)
     went_on = threading.Event()
 
     def body():
-        life.close()
+        lifecycle.close()
         went_on.set()
 
-    life.pump("pump", body)
+    lifecycle.pump("pump", body)
     assert went_on.wait(2)
-    life.close()
-    assert life.ended
+    lifecycle.close()
+    assert lifecycle.ended
 
 
 def test_tasks_of_the_end_run_even_when_one_fails_or_comes_late():
-    life = Lifecycle(FakeCore(), 1.0)
+    lifecycle = Lifecycle(FakeCore(), 1.0)
     ran = []
-    life.at_end(lambda: 1 / 0)
-    life.at_end(lambda: ran.append("early"))
-    life.close()
-    life.at_end(lambda: ran.append("late"))
+    lifecycle.at_end(lambda: 1 / 0)
+    lifecycle.at_end(lambda: ran.append("early"))
+    lifecycle.close()
+    lifecycle.at_end(lambda: ran.append("late"))
     assert ran == ["early", "late"]
 
 
 def test_what_was_left_open_is_closed_at_exit_side_by_side():
     cores = [FakeCore(close_takes_s=0.3) for _ in range(4)]
-    lives = [Lifecycle(core, 5.0) for core in cores]
+    lifecycles = [Lifecycle(core, 5.0) for core in cores]
     began = time.monotonic()
     module.close_what_is_open()
-    assert all(life.ended for life in lives)
+    assert all(lifecycle.ended for lifecycle in lifecycles)
     assert time.monotonic() - began < 1.0
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_ends_nothing():
     core = FakeCore()
-    life = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, 1.0)
     child = os.fork()
     if child == 0:  # pragma: no cover - in the child
-        life.close()
-        life.abandon()
+        lifecycle.close()
+        lifecycle.abandon()
         module.close_what_is_open()
-        os._exit(0 if not core.closed_with and life.forked else 1)
+        os._exit(0 if not core.closed_with and lifecycle.forked else 1)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-    life.check()
-    life.close()
+    lifecycle.check()
+    lifecycle.close()
 
 
 class NeverBegins:
@@ -269,10 +269,10 @@ def test_a_caller_ends_the_host_itself_only_where_no_thread_begins(monkeypatch, 
     """Fails when a short limit has the caller wait for a disk without any limit, or when nothing stops the host."""
     monkeypatch.setattr(module, "new_thread", NeverBegins)
     core = FakeCore()
-    life = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, 5.0)
     if ends_it:
-        life.close(timeout=limit_s)
+        lifecycle.close(timeout=limit_s)
     else:
         with pytest.raises(Timeout):
-            life.close(timeout=limit_s)
-    assert bool(core.closed_with) is life.ended is ends_it
+            lifecycle.close(timeout=limit_s)
+    assert bool(core.closed_with) is lifecycle.ended is ends_it

@@ -20,9 +20,9 @@ def core():
 
 @pytest.fixture
 def lifecycle(core):
-    life = Lifecycle(core, 1.0)
-    yield life
-    life.close(graceful=False)
+    lifecycle = Lifecycle(core, 1.0)
+    yield lifecycle
+    lifecycle.close(graceful=False)
 
 
 def run_events(core, lifecycle, *events):

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from .beside import Beside, RealServer
+from .comparison import Comparison, RealServer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,6 +20,6 @@ def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealServer
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
-def beside(real_server: RealServer, request: pytest.FixtureRequest) -> Beside:
+def both(real_server: RealServer, request: pytest.FixtureRequest) -> Comparison:
     """Our store and a redis-server, both empty."""
-    return Beside(real_server, request.param)
+    return Comparison(real_server, request.param)

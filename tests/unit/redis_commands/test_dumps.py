@@ -12,7 +12,7 @@ from tenure._redis.encodings.rdb import sealed
 from .test_streams import INSTANTS
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 WORDS = [
     b"",
@@ -32,27 +32,27 @@ WORDS = [
 WORDS += [b"x" * 63, b"x" * 64, b"long " * 30, b"y" * 5000, b"-9223372036854775808"]
 
 
-def fill(beside: Beside, dice: random.Random, count: int) -> dict[bytes, list[bytes]]:
+def fill(both: Comparison, rng: random.Random, count: int) -> dict[bytes, list[bytes]]:
     """Keys of every type, each with the command that shows all of it."""
-    some = [dice.choice(WORDS) if dice.random() < 0.3 else b"%d" % dice.randrange(10**6) for _ in range(count)]
-    numbers = [b"%d" % dice.randrange(-(10 ** dice.choice([2, 6, 12])), 10**6) for _ in range(count)]
+    some = [rng.choice(WORDS) if rng.random() < 0.3 else b"%d" % rng.randrange(10**6) for _ in range(count)]
+    numbers = [b"%d" % rng.randrange(-(10 ** rng.choice([2, 6, 12])), 10**6) for _ in range(count)]
     for word in WORDS:
-        beside.call(b"SET", b"string:" + word, word)
-    beside.call(b"RPUSH", b"list", *some)
-    beside.call(b"SADD", b"set", *some)
-    beside.call(b"SADD", b"integers", *numbers)
-    beside.call(b"HSET", b"hash", *(part for word in some for part in (word, dice.choice(WORDS))))
-    beside.call(
-        b"ZADD", b"scores", *(part for word in some for part in (dice.choice([b"1", b"-inf", b"2.25", b"1e99"]), word))
+        both.call(b"SET", b"string:" + word, word)
+    both.call(b"RPUSH", b"list", *some)
+    both.call(b"SADD", b"set", *some)
+    both.call(b"SADD", b"integers", *numbers)
+    both.call(b"HSET", b"hash", *(part for word in some for part in (word, rng.choice(WORDS))))
+    both.call(
+        b"ZADD", b"scores", *(part for word in some for part in (rng.choice([b"1", b"-inf", b"2.25", b"1e99"]), word))
     )
     for i in range(1, count + 1):
-        fields = [b"a", dice.choice(WORDS), b"b", b"%d" % i][: dice.choice([2, 4, 4, 4])]
-        beside.call(b"XADD", b"stream", b"%d-%d" % (i * 7, i % 3), *fields)
-    beside.call(b"XDEL", b"stream", b"7-1", b"21-0", b"%d-%d" % (count * 7, count % 3))
+        fields = [b"a", rng.choice(WORDS), b"b", b"%d" % i][: rng.choice([2, 4, 4, 4])]
+        both.call(b"XADD", b"stream", b"%d-%d" % (i * 7, i % 3), *fields)
+    both.call(b"XDEL", b"stream", b"7-1", b"21-0", b"%d-%d" % (count * 7, count % 3))
     for group in (b"g", b"h"):
-        beside.call(b"XGROUP", b"CREATE", b"stream", group, b"0")
+        both.call(b"XGROUP", b"CREATE", b"stream", group, b"0")
         for consumer in (b"c2", b"c1", b"c2"):
-            beside.call(
+            both.call(
                 b"XREADGROUP", b"GROUP", group, consumer, b"COUNT", b"%d" % (count // 4), b"STREAMS", b"stream", b">"
             )
     return {
@@ -71,48 +71,48 @@ def payload(reply: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("count", [3, 40, 900])
-def test_values_of_every_type_move_both_ways(beside: Beside, count: int):
-    shown = fill(beside, random.Random(count), count)
+def test_values_of_every_type_move_both_ways(both: Comparison, count: int):
+    shown = fill(both, random.Random(count), count)
     for key, (command, *rest) in shown.items():
-        ours, theirs = (payload(side.call(b"DUMP", key)) for side in (beside.ours, beside.theirs))
-        assert beside.ours.call(b"RESTORE", b"moved", b"0", theirs, b"REPLACE") == b"+OK\r\n", key
-        assert beside.theirs.call(b"RESTORE", b"moved", b"0", ours, b"REPLACE") == b"+OK\r\n", key
-        beside.call(command, b"moved", *rest, sorted_reply=command in (b"SMEMBERS", b"HGETALL"))
-    beside.call(b"XINFO", b"STREAM", b"moved", b"FULL", b"COUNT", b"0", apart=INSTANTS[b"XINFO"])
+        ours, theirs = (payload(side.call(b"DUMP", key)) for side in (both.ours, both.theirs))
+        assert both.ours.call(b"RESTORE", b"moved", b"0", theirs, b"REPLACE") == b"+OK\r\n", key
+        assert both.theirs.call(b"RESTORE", b"moved", b"0", ours, b"REPLACE") == b"+OK\r\n", key
+        both.call(command, b"moved", *rest, sorted_reply=command in (b"SMEMBERS", b"HGETALL"))
+    both.call(b"XINFO", b"STREAM", b"moved", b"FULL", b"COUNT", b"0", apart=INSTANTS[b"XINFO"])
     for group in (b"g", b"h"):
-        beside.call(b"XPENDING", b"moved", group)
-    beside.call(b"XADD", b"moved", b"999999-1", b"a", b"1", b"b", b"2")
-    beside.call(b"XDEL", b"moved", b"14-2", b"28-1")
-    beside.call(b"XREADGROUP", b"GROUP", b"g", b"c1", b"STREAMS", b"moved", b">")
-    beside.call(b"XRANGE", b"moved", b"-", b"+")
+        both.call(b"XPENDING", b"moved", group)
+    both.call(b"XADD", b"moved", b"999999-1", b"a", b"1", b"b", b"2")
+    both.call(b"XDEL", b"moved", b"14-2", b"28-1")
+    both.call(b"XREADGROUP", b"GROUP", b"g", b"c1", b"STREAMS", b"moved", b">")
+    both.call(b"XRANGE", b"moved", b"-", b"+")
 
 
-def test_what_restore_is_told_besides(beside: Beside):
-    beside.call(b"SET", b"k", b"v")
-    dump = payload(beside.theirs.call(b"DUMP", b"k"))
+def test_what_restore_is_told_besides(both: Comparison):
+    both.call(b"SET", b"k", b"v")
+    dump = payload(both.theirs.call(b"DUMP", b"k"))
     for words in (
         [b"k", b"0", dump], [b"new", b"-1", dump], [b"new", b"x", dump], [b"new", b"0", dump[:-1]], [b"new", b"0", b""],
         [b"new", b"0", dump, b"bogus"], [b"k", b"100000", dump, b"REPLACE"], [b"gone", b"5", dump, b"ABSTTL"],
         [b"new", b"0", dump, b"IDLETIME", b"5"], [b"k", b"0", dump[:-1], b"replace"],
     ):  # fmt: skip
-        beside.call(b"RESTORE", *words)
+        both.call(b"RESTORE", *words)
         for key in (b"k", b"new", b"gone"):
-            beside.call(b"GET", key)
-            beside.call(b"TTL", key, rounded=True)
-    beside.call(b"DUMP", b"none")
+            both.call(b"GET", key)
+            both.call(b"TTL", key, rounded=True)
+    both.call(b"DUMP", b"none")
 
 
-def test_a_damaged_value_changes_nothing(beside: Beside):
+def test_a_damaged_value_changes_nothing(both: Comparison):
     """With a checksum that fits: whatever the bytes are, they are refused or are a value."""
-    dice = random.Random(7)
-    call = beside.ours.call
-    for key in fill(beside, dice, 40):
-        whole = payload(beside.theirs.call(b"DUMP", key))[:-10]
+    rng = random.Random(7)
+    call = both.ours.call
+    for key in fill(both, rng, 40):
+        whole = payload(both.theirs.call(b"DUMP", key))[:-10]
         for _ in range(300):
             bytes_ = bytearray(whole)
-            for _ in range(dice.choice([1, 1, 3])):
-                bytes_[dice.randrange(len(bytes_))] = dice.randrange(256)
-            damaged = sealed(bytes(bytes_[: dice.choice([len(bytes_), dice.randrange(len(bytes_) + 1)])]))
+            for _ in range(rng.choice([1, 1, 3])):
+                bytes_[rng.randrange(len(bytes_))] = rng.randrange(256)
+            damaged = sealed(bytes(bytes_[: rng.choice([len(bytes_), rng.randrange(len(bytes_) + 1)])]))
             call(b"SET", b"t", b"before")
             reply = call(b"RESTORE", b"t", b"0", damaged, b"REPLACE")
             assert reply == b"+OK\r\n" or (reply[:1] == b"-" and call(b"GET", b"t") == b"$6\r\nbefore\r\n")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 LIBRARY = b"""#!lua name=mine
 local calls = 0
@@ -62,73 +62,73 @@ REFUSED = [
 
 
 @pytest.fixture(autouse=True)
-def no_functions(beside: Beside) -> None:
-    beside.call(b"FUNCTION", b"FLUSH")
+def no_functions(both: Comparison) -> None:
+    both.call(b"FUNCTION", b"FLUSH")
 
 
 @pytest.mark.parametrize("library", REFUSED, ids=lambda library: library.decode()[:60])
-def test_a_library_is_refused_as_on_a_real_server(beside: Beside, library: bytes):
-    beside.call(b"FUNCTION", b"LOAD", library)
-    beside.call(b"FUNCTION", b"LIST")
+def test_a_library_is_refused_as_on_a_real_server(both: Comparison, library: bytes):
+    both.call(b"FUNCTION", b"LOAD", library)
+    both.call(b"FUNCTION", b"LIST")
 
 
-def test_libraries_are_loaded_replaced_and_deleted(beside: Beside):
-    beside.call(b"FUNCTION", b"LOAD", LIBRARY)
-    beside.call(b"FUNCTION", b"LOAD", LIBRARY)
-    beside.call(b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY)
-    beside.call(b"FUNCTION", b"LOAD", b"SOMETIMES", LIBRARY)
-    beside.call(b"FUNCTION", b"LOAD", LIBRARY.replace(b"name=mine", b"name=yours"))
-    beside.call(b"FUNCTION", b"LIST")
-    beside.call(b"FUNCTION", b"STATS")
-    beside.call(b"FUNCTION", b"LIST", b"WITHCODE", b"LIBRARYNAME", b"m*")
-    beside.call(b"FUNCTION", b"LIST", b"LIBRARYNAME", b"x")
-    beside.call(b"FUNCTION", b"LIST", b"LIBRARYNAME")
-    beside.call(b"FUNCTION", b"LIST", b"BOGUS")
-    beside.call(b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY.replace(b"'show'", b"'shown'"))
-    beside.call(b"FCALL", b"show", b"0")
-    beside.call(b"FCALL", b"shown", b"0")
-    beside.call(b"FUNCTION", b"DELETE", b"nosuch")
-    beside.call(b"FUNCTION", b"DELETE", b"mine")
-    beside.call(b"FCALL", b"shown", b"0")
-    beside.call(b"FUNCTION", b"STATS")
-    beside.call(b"FUNCTION", b"FLUSH", b"SOMETIMES")
-    beside.call(b"FUNCTION", b"KILL")
+def test_libraries_are_loaded_replaced_and_deleted(both: Comparison):
+    both.call(b"FUNCTION", b"LOAD", LIBRARY)
+    both.call(b"FUNCTION", b"LOAD", LIBRARY)
+    both.call(b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY)
+    both.call(b"FUNCTION", b"LOAD", b"SOMETIMES", LIBRARY)
+    both.call(b"FUNCTION", b"LOAD", LIBRARY.replace(b"name=mine", b"name=yours"))
+    both.call(b"FUNCTION", b"LIST")
+    both.call(b"FUNCTION", b"STATS")
+    both.call(b"FUNCTION", b"LIST", b"WITHCODE", b"LIBRARYNAME", b"m*")
+    both.call(b"FUNCTION", b"LIST", b"LIBRARYNAME", b"x")
+    both.call(b"FUNCTION", b"LIST", b"LIBRARYNAME")
+    both.call(b"FUNCTION", b"LIST", b"BOGUS")
+    both.call(b"FUNCTION", b"LOAD", b"REPLACE", LIBRARY.replace(b"'show'", b"'shown'"))
+    both.call(b"FCALL", b"show", b"0")
+    both.call(b"FCALL", b"shown", b"0")
+    both.call(b"FUNCTION", b"DELETE", b"nosuch")
+    both.call(b"FUNCTION", b"DELETE", b"mine")
+    both.call(b"FCALL", b"shown", b"0")
+    both.call(b"FUNCTION", b"STATS")
+    both.call(b"FUNCTION", b"FLUSH", b"SOMETIMES")
+    both.call(b"FUNCTION", b"KILL")
 
 
-def test_functions_are_called_as_on_a_real_server(beside: Beside):
+def test_functions_are_called_as_on_a_real_server(both: Comparison):
     for library in (LIBRARY, FLAGGED, READS):
-        beside.call(b"FUNCTION", b"LOAD", library)
-    beside.call(b"FUNCTION", b"LIST", b"LIBRARYNAME", b"reads")
+        both.call(b"FUNCTION", b"LOAD", library)
+    both.call(b"FUNCTION", b"LIST", b"LIBRARYNAME", b"reads")
     for count in (b"0", b"1", b"2", b"3", b"-1", b"x"):
-        beside.call(b"FCALL", b"show", count, b"a", b"b")
+        both.call(b"FCALL", b"show", count, b"a", b"b")
     for name in (b"SHOW", b"writes", b"reads", b"nosuch"):
-        beside.call(b"FCALL", name, b"0")
-        beside.call(b"FCALL_RO", name, b"0")
-    beside.call(b"EVAL", b"return KEYS[1]", b"1", b"k")
+        both.call(b"FCALL", name, b"0")
+        both.call(b"FCALL_RO", name, b"0")
+    both.call(b"EVAL", b"return KEYS[1]", b"1", b"k")
     source = b"#!lua name=globals\nredis.register_function('globals', function() return KEYS end)"
-    beside.call(b"FUNCTION", b"LOAD", source)
-    beside.call(b"FCALL", b"globals", b"0")
+    both.call(b"FUNCTION", b"LOAD", source)
+    both.call(b"FCALL", b"globals", b"0")
 
 
-def test_dumps_are_exchanged_with_a_real_server(beside: Beside):
-    beside.call(b"FUNCTION", b"LOAD", LIBRARY)
-    ours = beside.ours.call(b"FUNCTION", b"DUMP")
-    theirs = beside.theirs.call(b"FUNCTION", b"DUMP")
+def test_dumps_are_exchanged_with_a_real_server(both: Comparison):
+    both.call(b"FUNCTION", b"LOAD", LIBRARY)
+    ours = both.ours.call(b"FUNCTION", b"DUMP")
+    theirs = both.theirs.call(b"FUNCTION", b"DUMP")
     ours, theirs = (dump.split(b"\r\n", 1)[1][:-2] for dump in (ours, theirs))
     for dump in (ours, theirs):
         for policy in ([], [b"APPEND"], [b"REPLACE"], [b"FLUSH"], [b"SOMETIMES"], [b"APPEND", b"x"]):
-            beside.call(b"FUNCTION", b"RESTORE", dump, *policy)
-        beside.call(b"FUNCTION", b"FLUSH")
-        beside.call(b"FUNCTION", b"RESTORE", dump)
-        beside.call(b"FCALL", b"show", b"1", b"a", b"b")
-    beside.call(b"FUNCTION", b"RESTORE", b"x")
-    beside.call(b"FUNCTION", b"RESTORE", ours[:-1] + b"x")
+            both.call(b"FUNCTION", b"RESTORE", dump, *policy)
+        both.call(b"FUNCTION", b"FLUSH")
+        both.call(b"FUNCTION", b"RESTORE", dump)
+        both.call(b"FCALL", b"show", b"1", b"a", b"b")
+    both.call(b"FUNCTION", b"RESTORE", b"x")
+    both.call(b"FUNCTION", b"RESTORE", ours[:-1] + b"x")
 
 
 @pytest.mark.parametrize("blank", [b" ", b"  ", b"\t", b"\r", b" \r"])
-def test_a_shebang_line_may_have_any_white_space(beside: Beside, blank: bytes) -> None:
+def test_a_shebang_line_may_have_any_white_space(both: Comparison, blank: bytes) -> None:
     library = b"#!lua%bname=spaced%b\nredis.register_function('one', function() return 1 end)" % (blank, blank)
-    beside.call(b"FUNCTION", b"LOAD", library)
-    assert beside.call(b"FCALL", b"one", b"0") == b":1\r\n"
-    assert beside.call(b"EVAL", b"#!lua%bflags=no-writes%b\nreturn 1" % (blank, blank), b"0") == b":1\r\n"
-    assert beside.call(b"EVAL", b"#!lua%b\nreturn 1" % blank, b"0") == b":1\r\n"
+    both.call(b"FUNCTION", b"LOAD", library)
+    assert both.call(b"FCALL", b"one", b"0") == b":1\r\n"
+    assert both.call(b"EVAL", b"#!lua%bflags=no-writes%b\nreturn 1" % (blank, blank), b"0") == b":1\r\n"
+    assert both.call(b"EVAL", b"#!lua%b\nreturn 1" % blank, b"0") == b":1\r\n"

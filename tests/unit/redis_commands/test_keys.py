@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c", b""]
-LIVES = [b"1000", b"100000", b"100000", b"0", b"-1", b"-100", b"x", b"1.0", b"9223372036854775807", b"9223372036854775"]
-LIVES += [b"9223372036854776", b"-9223372036854775808", b"9223372036854775808", b"", b"99999999999", b"9999999999999"]
+TTLS = [b"1000", b"100000", b"100000", b"0", b"-1", b"-100", b"x", b"1.0", b"9223372036854775807", b"9223372036854775"]
+TTLS += [b"9223372036854776", b"-9223372036854775808", b"9223372036854775808", b"", b"99999999999", b"9999999999999"]
 
 
-def request(dice: random.Random) -> list[bytes]:
-    key, other = dice.choice(KEYS), dice.choice(KEYS)
-    conditions = dice.sample([b"NX", b"xx", b"GT", b"Lt", b"bogus"], dice.choice([0, 0, 1, 1, 2]))
-    life = dice.choice(LIVES)
-    return dice.choice(
+def request(rng: random.Random) -> list[bytes]:
+    key, other = rng.choice(KEYS), rng.choice(KEYS)
+    conditions = rng.sample([b"NX", b"xx", b"GT", b"Lt", b"bogus"], rng.choice([0, 0, 1, 1, 2]))
+    ttl = rng.choice(TTLS)
+    return rng.choice(
         [
             [b"SET", key, b"1"],
             [b"SET", key, b"v", b"EX", b"5000"],
@@ -29,10 +29,10 @@ def request(dice: random.Random) -> list[bytes]:
             [b"TOUCH", key, other],
             [b"TYPE", key],
             [b"DBSIZE"],
-            [b"EXPIRE", key, life, *conditions],
-            [b"PEXPIRE", key, life, *conditions],
-            [b"EXPIREAT", key, life, *conditions],
-            [b"PEXPIREAT", key, life, *conditions],
+            [b"EXPIRE", key, ttl, *conditions],
+            [b"PEXPIRE", key, ttl, *conditions],
+            [b"EXPIREAT", key, ttl, *conditions],
+            [b"PEXPIREAT", key, ttl, *conditions],
             [b"EXPIRETIME", key],
             [b"TTL", key],
             [b"PERSIST", key],
@@ -42,24 +42,24 @@ def request(dice: random.Random) -> list[bytes]:
                 b"COPY",
                 key,
                 other,
-                *dice.choice([[], [b"REPLACE"], [b"DB", b"3"], [b"DB", b"16"], [b"db"], [b"replace", b"DB", b"x"]]),
+                *rng.choice([[], [b"REPLACE"], [b"DB", b"3"], [b"DB", b"16"], [b"db"], [b"replace", b"DB", b"x"]]),
             ],
-            [b"MOVE", key, dice.choice([b"0", b"3", b"16", b"x", b"-1"])],
-            [b"SWAPDB", dice.choice([b"0", b"3", b"x"]), dice.choice([b"0", b"3", b"99", b"y"])],
-            [b"FLUSHDB", *dice.choice([[], [b"ASYNC"], [b"sync"], [b"x"], [b"sync", b"async"]])]
-            if dice.random() < 0.1
+            [b"MOVE", key, rng.choice([b"0", b"3", b"16", b"x", b"-1"])],
+            [b"SWAPDB", rng.choice([b"0", b"3", b"x"]), rng.choice([b"0", b"3", b"99", b"y"])],
+            [b"FLUSHDB", *rng.choice([[], [b"ASYNC"], [b"sync"], [b"x"], [b"sync", b"async"]])]
+            if rng.random() < 0.1
             else [b"GET", key],
-            [b"FLUSHALL"] if dice.random() < 0.1 else [b"GETEX", key],
+            [b"FLUSHALL"] if rng.random() < 0.1 else [b"GETEX", key],
         ]
     )
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(beside: Beside, seed: int):
-    dice = random.Random(seed)
+def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+    rng = random.Random(seed)
     for _ in range(3000):
-        words = request(dice)
+        words = request(rng)
         if words[0] in (b"TTL", b"EXPIRETIME"):
-            beside.call(*words, rounded=True)
+            both.call(*words, rounded=True)
         else:
-            beside.call(*words)
+            both.call(*words)

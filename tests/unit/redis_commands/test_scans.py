@@ -13,7 +13,7 @@ from tenure._redis.encodings.scan_cursors import forget_cursors
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .beside import Beside
+    from .comparison import Comparison
 
 PATTERNS = [
     b"*",
@@ -77,15 +77,15 @@ def remove(redis: RedisByHand, kind: str, name: bytes) -> None:
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
 @pytest.mark.parametrize("elsewhere", [False, True], ids=["here", "another-member-each-time"])
 def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: RedisByHand, kind: str, elsewhere: bool):
-    dice = random.Random(3)
+    rng = random.Random(3)
     names = [b"name:%04d" % i for i in range(1200)]
-    lasting = set(dice.sample(names, 500))
+    lasting = set(rng.sample(names, 500))
     words = fill(redis, kind, names)
 
     def change() -> None:
-        for name in dice.sample(names, 15):
+        for name in rng.sample(names, 15):
             if name not in lasting:
-                dice.choice([add, remove])(redis, kind, name)
+                rng.choice([add, remove])(redis, kind, name)
             elif kind == "scores":
                 add(redis, kind, name)  # another score: it moves, and stays a member
         if elsewhere:
@@ -134,7 +134,7 @@ def test_an_expired_key_is_in_no_scan(redis: RedisByHand):
     assert redis.call(b"RANDOMKEY", now_ms=9000) == b"$-1\r\n"
 
 
-def test_patterns_choose_what_a_real_server_chooses(beside: Beside):
+def test_patterns_choose_what_a_real_server_chooses(both: Comparison):
     names = [b"k%d" % i for i in range(120)] + [
         b"a-b",
         b"aab",
@@ -148,21 +148,21 @@ def test_patterns_choose_what_a_real_server_chooses(beside: Beside):
         b"\xff1",
     ]
     for name in names:
-        beside.call(b"SET", name, b"v")
-        beside.call(b"HSET", b"hash", name, b"v")
-        beside.call(b"ZADD", b"few", b"1.5", name[:2])
+        both.call(b"SET", name, b"v")
+        both.call(b"HSET", b"hash", name, b"v")
+        both.call(b"ZADD", b"few", b"1.5", name[:2])
     for pattern in PATTERNS:
-        beside.call(b"KEYS", pattern, sorted_reply=True)
-        theirs = scan(lambda *words, p=pattern: beside.theirs.call(*words, b"MATCH", p), b"HSCAN", b"hash")
-        assert sorted(
-            scan(lambda *words, p=pattern: beside.ours.call(*words, b"MATCH", p), b"HSCAN", b"hash")
-        ) == sorted(theirs)
-        beside.call(b"ZSCAN", b"few", b"0", b"MATCH", pattern)
+        both.call(b"KEYS", pattern, sorted_reply=True)
+        theirs = scan(lambda *words, p=pattern: both.theirs.call(*words, b"MATCH", p), b"HSCAN", b"hash")
+        assert sorted(scan(lambda *words, p=pattern: both.ours.call(*words, b"MATCH", p), b"HSCAN", b"hash")) == sorted(
+            theirs
+        )
+        both.call(b"ZSCAN", b"few", b"0", b"MATCH", pattern)
 
 
-def test_what_is_no_scan_is_refused_as_by_a_real_server(beside: Beside):
-    beside.call(b"SADD", b"s", b"1")
-    beside.call(b"SET", b"k", b"1")
+def test_what_is_no_scan_is_refused_as_by_a_real_server(both: Comparison):
+    both.call(b"SADD", b"s", b"1")
+    both.call(b"SET", b"k", b"1")
     for options in (
         [],
         [b"COUNT", b"0"],
@@ -172,12 +172,12 @@ def test_what_is_no_scan_is_refused_as_by_a_real_server(beside: Beside):
         [b"type", b"nosuch"],
         [b"x", b"y"],
     ):
-        beside.call(b"SCAN", b"0", *options, sorted_reply=not options)
-        beside.call(b"SSCAN", b"s", b"0", *options)
-        beside.call(b"SSCAN", b"none", b"0", *options)
-        beside.call(b"HSCAN", b"s", b"0", *options)
+        both.call(b"SCAN", b"0", *options, sorted_reply=not options)
+        both.call(b"SSCAN", b"s", b"0", *options)
+        both.call(b"SSCAN", b"none", b"0", *options)
+        both.call(b"HSCAN", b"s", b"0", *options)
     for cursor in (b"x", b"1x", b"99999999999999999999999", b"-x"):
-        beside.call(b"SCAN", cursor)
-        beside.call(b"HSCAN", b"s", cursor)
-    assert beside.ours.call(b"SSCAN", b"s", b"18446744073709551615") == b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\n1\r\n"
-    assert beside.ours.call(b"SCAN", b"18446744073709551615", b"MATCH", b"s") == b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\ns\r\n"
+        both.call(b"SCAN", cursor)
+        both.call(b"HSCAN", b"s", cursor)
+    assert both.ours.call(b"SSCAN", b"s", b"18446744073709551615") == b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\n1\r\n"
+    assert both.ours.call(b"SCAN", b"18446744073709551615", b"MATCH", b"s") == b"*2\r\n$1\r\n0\r\n*1\r\n$1\r\ns\r\n"

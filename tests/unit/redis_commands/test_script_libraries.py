@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 from .test_scripts import SHOW
 
@@ -56,8 +56,8 @@ WRITTEN = [
 
 
 @pytest.mark.parametrize("value", WRITTEN)
-def test_json_is_written_the_same_way(beside: Beside, value: str):
-    beside.call(b"EVAL", f"return cjson.encode({value})".encode(), b"0", apart=ADDRESS)
+def test_json_is_written_the_same_way(both: Comparison, value: str):
+    both.call(b"EVAL", f"return cjson.encode({value})".encode(), b"0", apart=ADDRESS)
 
 
 READ = [
@@ -121,9 +121,9 @@ READ = [
 
 
 @pytest.mark.parametrize("text", READ, ids=lambda text: text[:20] or "empty")
-def test_json_is_read_the_same_way(beside: Beside, text: str):
+def test_json_is_read_the_same_way(both: Comparison, text: str):
     shown = SHOW if len(text) < 900 else "local function show(v) return type(v) end "
-    beside.call(b"EVAL", (shown + "return show(cjson.decode(ARGV[1]))").encode(), b"0", text.encode(), apart=ADDRESS)
+    both.call(b"EVAL", (shown + "return show(cjson.decode(ARGV[1]))").encode(), b"0", text.encode(), apart=ADDRESS)
 
 
 SETTINGS = [
@@ -158,13 +158,13 @@ cjson.encode_sparse_array(false, 2, 10) cjson.encode_invalid_numbers(false) cjso
 
 
 @pytest.mark.parametrize("script", SETTINGS, ids=lambda script: script[:50])
-def test_json_has_the_same_settings(beside: Beside, script: str):
+def test_json_has_the_same_settings(both: Comparison, script: str):
     """Here they end with the script; a real server keeps them for all clients."""
     try:
-        beside.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
-        assert beside.ours.call(b"EVAL", b"return cjson.encode({1/3, 2})", b"0") == b"$20\r\n[0.33333333333333,2]\r\n"
+        both.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
+        assert both.ours.call(b"EVAL", b"return cjson.encode({1/3, 2})", b"0") == b"$20\r\n[0.33333333333333,2]\r\n"
     finally:
-        beside.theirs.call(b"EVAL", DEFAULTS, b"0")
+        both.theirs.call(b"EVAL", DEFAULTS, b"0")
 
 
 EDGES = "0 1 127 128 255 256 65535 65536 4294967295 4294967296 2^53 2^62 2^63 2^64"
@@ -182,10 +182,10 @@ PACKED = [
 
 
 @pytest.mark.parametrize("values", PACKED, ids=lambda values: values[:40])
-def test_messages_are_packed_and_unpacked_the_same_way(beside: Beside, values: str):
-    beside.call(b"EVAL", f"return cmsgpack.pack({values})".encode(), b"0")
+def test_messages_are_packed_and_unpacked_the_same_way(both: Comparison, values: str):
+    both.call(b"EVAL", f"return cmsgpack.pack({values})".encode(), b"0")
     script = SHOW + f"return show({{cmsgpack.unpack(cmsgpack.pack({values}))}})"
-    beside.call(b"EVAL", script.encode(), b"0", apart=ADDRESS)
+    both.call(b"EVAL", script.encode(), b"0", apart=ADDRESS)
 
 
 @pytest.mark.parametrize(
@@ -212,8 +212,8 @@ def test_messages_are_packed_and_unpacked_the_same_way(beside: Beside, values: s
         "return {cmsgpack.unpack_limit('\\1\\2\\3', -1)}",
     ],
 )
-def test_what_is_no_message_is_refused_the_same_way(beside: Beside, script: str):
-    beside.call(b"EVAL", script.encode(), b"0")
+def test_what_is_no_message_is_refused_the_same_way(both: Comparison, script: str):
+    both.call(b"EVAL", script.encode(), b"0")
 
 
 STRUCTS = [
@@ -258,38 +258,38 @@ STRUCTS = [
 
 
 @pytest.mark.parametrize("script", STRUCTS, ids=lambda script: script[:60])
-def test_structs_are_the_same(beside: Beside, script: str):
-    beside.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
+def test_structs_are_the_same(both: Comparison, script: str):
+    both.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
 
 
-def some_value(dice: random.Random, depth: int = 0) -> object:
-    kind = dice.randrange(8 if depth < 4 else 6)
+def some_value(rng: random.Random, depth: int = 0) -> object:
+    kind = rng.randrange(8 if depth < 4 else 6)
     if kind == 6:
-        return [some_value(dice, depth + 1) for _ in range(dice.randrange(5))]
+        return [some_value(rng, depth + 1) for _ in range(rng.randrange(5))]
     if kind == 7:
-        return {dice.choice("abcdefgh"): some_value(dice, depth + 1) for _ in range(dice.randrange(2))}
+        return {rng.choice("abcdefgh"): some_value(rng, depth + 1) for _ in range(rng.randrange(2))}
     return [
         None,
         True,
-        dice.randrange(-(2**40), 2**40),
-        dice.random(),
-        "é€\U0001f600\n" * dice.randrange(3),
-        dice.random() * 1e30,
+        rng.randrange(-(2**40), 2**40),
+        rng.random(),
+        "é€\U0001f600\n" * rng.randrange(3),
+        rng.random() * 1e30,
     ][kind]
 
 
-def test_values_come_back_from_both_formats(beside: Beside):
-    dice = random.Random(5)
+def test_values_come_back_from_both_formats(both: Comparison):
+    rng = random.Random(5)
     for _ in range(100):
-        text = json.dumps(some_value(dice), ensure_ascii=dice.random() < 0.5).encode()
-        beside.call(b"EVAL", b"return cjson.encode(cjson.decode(ARGV[1]))", b"0", text)
-        beside.call(b"EVAL", b"return cmsgpack.pack(cjson.decode(ARGV[1]))", b"0", text)
+        text = json.dumps(some_value(rng), ensure_ascii=rng.random() < 0.5).encode()
+        both.call(b"EVAL", b"return cjson.encode(cjson.decode(ARGV[1]))", b"0", text)
+        both.call(b"EVAL", b"return cmsgpack.pack(cjson.decode(ARGV[1]))", b"0", text)
 
 
-def test_damaged_input_is_refused_the_same_way(beside: Beside):
-    dice = random.Random(6)
+def test_damaged_input_is_refused_the_same_way(both: Comparison):
+    rng = random.Random(6)
     for _ in range(200):
-        text = bytearray(json.dumps(some_value(dice)).encode())
-        for _ in range(dice.randrange(1, 4)):
-            text[dice.randrange(len(text))] = dice.choice(b'{}[]",:0123456789eE+-.\\u tfn')
-        beside.call(b"EVAL", (SHOW + "return show(cjson.decode(ARGV[1]))").encode(), b"0", bytes(text), apart=ADDRESS)
+        text = bytearray(json.dumps(some_value(rng)).encode())
+        for _ in range(rng.randrange(1, 4)):
+            text[rng.randrange(len(text))] = rng.choice(b'{}[]",:0123456789eE+-.\\u tfn')
+        both.call(b"EVAL", (SHOW + "return show(cjson.decode(ARGV[1]))").encode(), b"0", bytes(text), apart=ADDRESS)

@@ -14,7 +14,7 @@ from tenure._dev.redis_by_hand import RedisByHand
 from .test_scripts import SHOW
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 # LuaJIT and Lua 5.1 word the errors for invalid patterns differently.
 MALFORMED = re.compile(rb"-ERR .*")
@@ -25,9 +25,9 @@ PIECES = (
 REPEATS = ["", "", "", "*", "+", "-", "?"]
 
 
-def pattern(dice: random.Random) -> str:
-    parts = [dice.choice(PIECES.split()) + dice.choice(REPEATS) for _ in range(dice.randrange(1, 6))]
-    return dice.choice(["", "", "^"]) + "".join(parts) + dice.choice(["", "", "$"])
+def pattern(rng: random.Random) -> str:
+    parts = [rng.choice(PIECES.split()) + rng.choice(REPEATS) for _ in range(rng.randrange(1, 6))]
+    return rng.choice(["", "", "^"]) + "".join(parts) + rng.choice(["", "", "$"])
 
 
 @pytest.mark.parametrize(
@@ -45,12 +45,12 @@ def pattern(dice: random.Random) -> str:
         "(function() local t = {} for a, b in ARGV[1]:gmatch(ARGV[2]) do t[#t + 1] = {a, b} end return t end)()",
     ],
 )
-def test_patterns_mean_the_same(beside: Beside, call: str):
-    dice = random.Random(call)
+def test_patterns_mean_the_same(both: Comparison, call: str):
+    rng = random.Random(call)
     script = (SHOW + f"return show({{{call}}})").encode()
     for _ in range(300):
-        text = "".join(dice.choice("aabbc1 _()\0-]") for _ in range(dice.randrange(12)))
-        beside.call(b"EVAL", script, b"0", text.encode(), pattern(dice).encode(), apart=MALFORMED)
+        text = "".join(rng.choice("aabbc1 _()\0-]") for _ in range(rng.randrange(12)))
+        both.call(b"EVAL", script, b"0", text.encode(), pattern(rng).encode(), apart=MALFORMED)
 
 
 def test_a_search_without_end_is_ended():

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 # What LuaJIT names otherwise than Lua 5.1 does.
 ADDRESS = re.compile(rb"0x[0-9a-f]+")
@@ -193,9 +193,9 @@ RAISED = [
 
 
 @pytest.mark.parametrize("script", RETURNED + RAISED, ids=lambda script: script[:50])
-def test_a_script_answers_as_on_a_real_server(beside: Beside, script: str):
+def test_a_script_answers_as_on_a_real_server(both: Comparison, script: str):
     for _ in range(2):  # the second time it is known
-        beside.call(b"EVAL", script.encode(), b"2", b"k1", b"k2", b"a1", b"a2", apart=ADDRESS)
+        both.call(b"EVAL", script.encode(), b"2", b"k1", b"k2", b"a1", b"a2", apart=ADDRESS)
 
 
 REPLIES = [
@@ -243,73 +243,73 @@ end
 
 @pytest.mark.parametrize("command", REPLIES, ids=lambda command: b" ".join(command).decode())
 @pytest.mark.parametrize("inner", [2, 3])
-def test_a_reply_becomes_the_same_value_and_the_same_reply(beside: Beside, command: list[bytes], inner: int):
-    beside.call(b"SET", b"string", b"some text")
-    beside.call(b"HSET", b"hash", b"f", b"v")
-    beside.call(b"RPUSH", b"list", b"a", b"b", b"c")
-    beside.call(b"SADD", b"set", b"m")
-    beside.call(b"ZADD", b"scores", b"1.5", b"a", b"2", b"b")
-    beside.call(b"XADD", b"stream", b"1-1", b"f", b"v")
+def test_a_reply_becomes_the_same_value_and_the_same_reply(both: Comparison, command: list[bytes], inner: int):
+    both.call(b"SET", b"string", b"some text")
+    both.call(b"HSET", b"hash", b"f", b"v")
+    both.call(b"RPUSH", b"list", b"a", b"b", b"c")
+    both.call(b"SADD", b"set", b"m")
+    both.call(b"ZADD", b"scores", b"1.5", b"a", b"2", b"b")
+    both.call(b"XADD", b"stream", b"1-1", b"f", b"v")
     prepare = SHOW + f"redis.setresp({inner}) "
-    beside.call(b"EVAL", (prepare + "return show(redis.pcall(unpack(ARGV)))").encode(), b"0", *command)
-    beside.call(b"EVAL", (prepare + "return redis.call(unpack(ARGV))").encode(), b"0", *command)
+    both.call(b"EVAL", (prepare + "return show(redis.pcall(unpack(ARGV)))").encode(), b"0", *command)
+    both.call(b"EVAL", (prepare + "return redis.call(unpack(ARGV))").encode(), b"0", *command)
 
 
 NUMBERS = "0 -0 1 -1 1.5 0.1 1/3 1e15 1e16 1e17 1e20 -1e20 1e-7 2^53 2^63 1/0 0/0"
 
 
 @pytest.mark.parametrize("number", NUMBERS.split())
-def test_a_number_is_spelled_the_same_way(beside: Beside, number: str):
-    beside.call(b"EVAL", f"redis.call('set', 'n', {number}) return redis.call('get', 'n')".encode(), b"0")
+def test_a_number_is_spelled_the_same_way(both: Comparison, number: str):
+    both.call(b"EVAL", f"redis.call('set', 'n', {number}) return redis.call('get', 'n')".encode(), b"0")
 
 
-def test_arguments_are_checked_the_same_way(beside: Beside):
+def test_arguments_are_checked_the_same_way(both: Comparison):
     sha = hashlib.sha1(b"return KEYS[1]").hexdigest().encode()
     for count in (b"x", b"-1", b"2", b"1", b"0", b"1.0", b"9223372036854775808"):
-        beside.call(b"EVAL", b"return {KEYS[1], ARGV[1]}", count, b"a")
-        beside.call(b"EVALSHA", sha, count, b"a")
-        beside.call(b"EVAL_RO", b"return {KEYS[1], ARGV[1]}", count, b"a")
-    beside.call(b"EVAL", b"return 1")
-    beside.call(b"EVALSHA", b"abc", b"0")
+        both.call(b"EVAL", b"return {KEYS[1], ARGV[1]}", count, b"a")
+        both.call(b"EVALSHA", sha, count, b"a")
+        both.call(b"EVAL_RO", b"return {KEYS[1], ARGV[1]}", count, b"a")
+    both.call(b"EVAL", b"return 1")
+    both.call(b"EVALSHA", b"abc", b"0")
 
 
-def test_scripts_are_known_until_they_are_flushed(beside: Beside):
+def test_scripts_are_known_until_they_are_flushed(both: Comparison):
     text = b"return {KEYS[1], 'again'}"
     sha = hashlib.sha1(text).hexdigest().encode()
-    beside.call(b"EVALSHA", sha, b"1", b"k")
-    assert beside.call(b"SCRIPT", b"LOAD", text) == b"$40\r\n%b\r\n" % sha
-    beside.call(b"SCRIPT", b"LOAD", text)
-    beside.call(b"EVALSHA", sha, b"1", b"k")
-    beside.call(b"EVALSHA", sha.upper(), b"1", b"k")
-    beside.call(b"EVALSHA_RO", sha, b"1", b"k")
-    beside.call(b"SCRIPT", b"EXISTS", sha, sha.upper(), b"x", sha[::-1])
-    beside.call(b"SCRIPT", b"LOAD", b"return 1 1")
-    beside.call(b"SCRIPT", b"FLUSH", b"sometimes")
-    beside.call(b"SCRIPT", b"FLUSH", b"ASYNC")
-    beside.call(b"SCRIPT", b"EXISTS", sha)
-    beside.call(b"EVALSHA", sha, b"1", b"k")
-    beside.call(b"EVAL", text, b"1", b"k")
-    beside.call(b"EVALSHA", sha, b"1", b"k")
-    beside.call(b"SCRIPT", b"FLUSH")
-    beside.call(b"SCRIPT", b"KILL")
-    beside.call(b"SCRIPT", b"NOSUCH")
-    beside.call(b"SCRIPT", b"EXISTS")
+    both.call(b"EVALSHA", sha, b"1", b"k")
+    assert both.call(b"SCRIPT", b"LOAD", text) == b"$40\r\n%b\r\n" % sha
+    both.call(b"SCRIPT", b"LOAD", text)
+    both.call(b"EVALSHA", sha, b"1", b"k")
+    both.call(b"EVALSHA", sha.upper(), b"1", b"k")
+    both.call(b"EVALSHA_RO", sha, b"1", b"k")
+    both.call(b"SCRIPT", b"EXISTS", sha, sha.upper(), b"x", sha[::-1])
+    both.call(b"SCRIPT", b"LOAD", b"return 1 1")
+    both.call(b"SCRIPT", b"FLUSH", b"sometimes")
+    both.call(b"SCRIPT", b"FLUSH", b"ASYNC")
+    both.call(b"SCRIPT", b"EXISTS", sha)
+    both.call(b"EVALSHA", sha, b"1", b"k")
+    both.call(b"EVAL", text, b"1", b"k")
+    both.call(b"EVALSHA", sha, b"1", b"k")
+    both.call(b"SCRIPT", b"FLUSH")
+    both.call(b"SCRIPT", b"KILL")
+    both.call(b"SCRIPT", b"NOSUCH")
+    both.call(b"SCRIPT", b"EXISTS")
 
 
-def test_what_a_script_may_only_read_it_cannot_write(beside: Beside):
-    beside.call(b"SET", b"a", b"1")
-    beside.call(b"EVAL_RO", b"return redis.call('get', 'a')", b"0")
-    beside.call(b"EVAL_RO", b"return redis.call('set', 'a', 'b')", b"0")
-    beside.call(b"EVAL_RO", b"return redis.pcall('del', 'a')", b"0")
-    beside.call(b"EVAL_RO", b"#!lua\nreturn 1", b"0")
-    beside.call(b"EVAL_RO", b"#!lua flags=no-writes\nreturn 1", b"0")
-    beside.call(b"GET", b"a")
+def test_what_a_script_may_only_read_it_cannot_write(both: Comparison):
+    both.call(b"SET", b"a", b"1")
+    both.call(b"EVAL_RO", b"return redis.call('get', 'a')", b"0")
+    both.call(b"EVAL_RO", b"return redis.call('set', 'a', 'b')", b"0")
+    both.call(b"EVAL_RO", b"return redis.pcall('del', 'a')", b"0")
+    both.call(b"EVAL_RO", b"#!lua\nreturn 1", b"0")
+    both.call(b"EVAL_RO", b"#!lua flags=no-writes\nreturn 1", b"0")
+    both.call(b"GET", b"a")
 
 
-def test_keys_expire_inside_scripts_too(beside: Beside):
-    beside.call(
+def test_keys_expire_inside_scripts_too(both: Comparison):
+    both.call(
         b"EVAL", b"redis.call('set', 'a', 1, 'px', 100000) return redis.call('pttl', 'a') > 99000 and 1 or 0", b"0"
     )
-    beside.call(
+    both.call(
         b"EVAL", b"redis.call('set', 'a', 1) redis.call('pexpire', 'a', -1) return redis.call('exists', 'a')", b"0"
     )

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 KEYS = [b"a", b"a", b"b", b"none"]
 GROUPS = [b"g", b"g", b"h", b"nobody"]
@@ -23,16 +23,16 @@ INSTANTS = {
 class Ids:
     """Ids that mostly grow."""
 
-    def __init__(self, dice: random.Random) -> None:
-        self.dice = dice
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
         self.top = 5
         self.given: list[bytes] = [b"1-1"]
 
     def new(self) -> bytes:
-        self.top += self.dice.choice([0, 1, 1, 2])
+        self.top += self.rng.choice([0, 1, 1, 2])
         strange = [b"0-0", b"x", b"5-", b"-", b"+", b"1-x", b"3", b"0-1", b"7-*x", b"18446744073709551616"]
-        plain = [b"%d-%d" % (self.top, self.dice.randrange(4)), b"%d" % self.top, b"%d-*" % self.top]
-        return self.dice.choice(strange if self.dice.random() < 0.1 else plain)
+        plain = [b"%d-%d" % (self.top, self.rng.randrange(4)), b"%d" % self.top, b"%d-*" % self.top]
+        return self.rng.choice(strange if self.rng.random() < 0.1 else plain)
 
     def note(self, reply: bytes) -> None:
         """Remember the id that XADD returned, so that later commands can use it."""
@@ -40,91 +40,91 @@ class Ids:
             self.given = [*self.given[-30:], reply.split(b"\r\n")[1]]
 
     def old(self) -> bytes:
-        if self.dice.random() < 0.8:
-            return self.dice.choice(self.given)
-        ms = self.dice.randrange(max(0, self.top - 40), self.top + 2)
-        return self.dice.choice([b"%d-%d" % (ms, self.dice.randrange(4)), b"%d-0" % ms, b"%d" % ms])
+        if self.rng.random() < 0.8:
+            return self.rng.choice(self.given)
+        ms = self.rng.randrange(max(0, self.top - 40), self.top + 2)
+        return self.rng.choice([b"%d-%d" % (ms, self.rng.randrange(4)), b"%d-0" % ms, b"%d" % ms])
 
     def bound(self) -> bytes:
         strange = [b"(x", b"x", b"(-", b"((1", b"", b"(18446744073709551615-18446744073709551615", b"(0-0"]
         return (
-            self.dice.choice(strange)
-            if self.dice.random() < 0.05
-            else self.dice.choice([b"-", b"+", self.old(), b"(" + self.old()])
+            self.rng.choice(strange)
+            if self.rng.random() < 0.05
+            else self.rng.choice([b"-", b"+", self.old(), b"(" + self.old()])
         )
 
 
-def some(dice: random.Random, *choices: list[bytes]) -> list[bytes]:
-    return dice.choice([[], [], *choices])
+def some(rng: random.Random, *choices: list[bytes]) -> list[bytes]:
+    return rng.choice([[], [], *choices])
 
 
-def entries(dice: random.Random, ids: Ids) -> list[bytes]:
-    key = dice.choice(KEYS[:3])
+def entries(rng: random.Random, ids: Ids) -> list[bytes]:
+    key = rng.choice(KEYS[:3])
     fields = [
-        b"f%d" % dice.randrange(9) if dice.random() < 0.99 else b"v" * 2000 for _ in range(dice.choice([2, 2, 4, 6]))
+        b"f%d" % rng.randrange(9) if rng.random() < 0.99 else b"v" * 2000 for _ in range(rng.choice([2, 2, 4, 6]))
     ]
     exact = some(
-        dice,
-        [b"MAXLEN", b"%d" % dice.randrange(20, 90)],
+        rng,
+        [b"MAXLEN", b"%d" % rng.randrange(20, 90)],
         [b"MINID", b"=", ids.old()],
         [b"MAXLEN", b"-1"],
         [b"LIMIT", b"3"],
     )
-    count = some(dice, [b"COUNT", b"%d" % dice.randrange(-1, 9)], [b"COUNT"], [b"count", b"x"])
-    return dice.choice(
+    count = some(rng, [b"COUNT", b"%d" % rng.randrange(-1, 9)], [b"COUNT"], [b"count", b"x"])
+    return rng.choice(
         [
             [b"XADD", key, ids.new(), *fields],
             [b"XADD", key, ids.new(), *fields],
             [b"XADD", key, ids.new(), *fields],
             [b"XADD", key, *exact, ids.new(), *fields],
-            [b"XADD", dice.choice(KEYS), b"NOMKSTREAM", ids.new(), *fields[: dice.choice([1, 2])]],
-            [b"XLEN", dice.choice(KEYS)],
+            [b"XADD", rng.choice(KEYS), b"NOMKSTREAM", ids.new(), *fields[: rng.choice([1, 2])]],
+            [b"XLEN", rng.choice(KEYS)],
             [b"XRANGE", key, ids.bound(), ids.bound(), *count],
             [b"XREVRANGE", key, ids.bound(), ids.bound(), *count],
-            [b"XRANGE", dice.choice(KEYS), b"-", b"+"],
-            [b"XDEL", dice.choice(KEYS), ids.old(), ids.old()],
+            [b"XRANGE", rng.choice(KEYS), b"-", b"+"],
+            [b"XDEL", rng.choice(KEYS), ids.old(), ids.old()],
             [b"XDEL", key, ids.old(), ids.new()],
-            [b"XTRIM", dice.choice(KEYS), *(exact or [b"MAXLEN", b"50"])],
-            [b"XREAD", *count, b"STREAMS", key, dice.choice(KEYS), ids.old(), dice.choice([ids.old(), b"$", b">"])],
-            [b"XREAD", b"STREAMS", key, *some(dice, [b"0"], [b"0", b"0"])],
-            [b"SET", key, b"v"] if dice.random() < 0.02 else [b"TYPE", key],
-            [b"DEL", key] if dice.random() < 0.04 else [b"TYPE", key],
-            [b"COPY", key, dice.choice(KEYS[:3]), b"REPLACE"] if dice.random() < 0.1 else [b"EXISTS", key],
+            [b"XTRIM", rng.choice(KEYS), *(exact or [b"MAXLEN", b"50"])],
+            [b"XREAD", *count, b"STREAMS", key, rng.choice(KEYS), ids.old(), rng.choice([ids.old(), b"$", b">"])],
+            [b"XREAD", b"STREAMS", key, *some(rng, [b"0"], [b"0", b"0"])],
+            [b"SET", key, b"v"] if rng.random() < 0.02 else [b"TYPE", key],
+            [b"DEL", key] if rng.random() < 0.04 else [b"TYPE", key],
+            [b"COPY", key, rng.choice(KEYS[:3]), b"REPLACE"] if rng.random() < 0.1 else [b"EXISTS", key],
             [
                 b"XSETID",
                 key,
                 ids.new(),
-                *some(dice, [b"ENTRIESADDED", b"%d" % dice.randrange(200)], [b"MAXDELETEDID", ids.old()]),
+                *some(rng, [b"ENTRIESADDED", b"%d" % rng.randrange(200)], [b"MAXDELETEDID", ids.old()]),
             ]
-            if dice.random() < 0.2
+            if rng.random() < 0.2
             else [b"XINFO", b"STREAM", key],
         ]
     )
 
 
-def groups(dice: random.Random, ids: Ids) -> list[bytes]:
-    key, group, consumer = dice.choice(KEYS[:3]), dice.choice(GROUPS), dice.choice(CONSUMERS)
-    count = some(dice, [b"COUNT", b"%d" % dice.randrange(-1, 5)])
-    start = dice.choice([b"0", b"$", ids.old(), b"x"])
-    idle = dice.choice([b"0", b"0", b"0", b"900000", b"-5", b"x"])
+def groups(rng: random.Random, ids: Ids) -> list[bytes]:
+    key, group, consumer = rng.choice(KEYS[:3]), rng.choice(GROUPS), rng.choice(CONSUMERS)
+    count = some(rng, [b"COUNT", b"%d" % rng.randrange(-1, 5)])
+    start = rng.choice([b"0", b"$", ids.old(), b"x"])
+    idle = rng.choice([b"0", b"0", b"0", b"900000", b"-5", b"x"])
     times = [[b"IDLE", b"1000000"], [b"TIME", b"5"], [b"RETRYCOUNT", b"7"], [b"LASTID", ids.old()], [b"IDLE", b"x"]]
-    options = some(dice, *times, [b"FORCE"], [b"JUSTID"], [b"FORCE", b"JUSTID"], [b"bogus"])
-    read = some(dice, [b"ENTRIESREAD", b"%d" % dice.randrange(-2, 50)])
-    return dice.choice(
+    options = some(rng, *times, [b"FORCE"], [b"JUSTID"], [b"FORCE", b"JUSTID"], [b"bogus"])
+    read = some(rng, [b"ENTRIESREAD", b"%d" % rng.randrange(-2, 50)])
+    return rng.choice(
         [
             [
                 b"XGROUP",
                 b"CREATE",
-                dice.choice(KEYS[:3]),
-                dice.choice(GROUPS[:3]),
+                rng.choice(KEYS[:3]),
+                rng.choice(GROUPS[:3]),
                 start,
-                *some(dice, [b"MKSTREAM"]),
+                *some(rng, [b"MKSTREAM"]),
                 *read,
             ],
             [b"XGROUP", b"SETID", key, group, start, *read],
-            [b"XGROUP", b"DESTROY", key, group] if dice.random() < 0.1 else [b"XLEN", key],
+            [b"XGROUP", b"DESTROY", key, group] if rng.random() < 0.1 else [b"XLEN", key],
             [b"XGROUP", b"CREATECONSUMER", key, group, consumer],
-            [b"XGROUP", b"DELCONSUMER", key, group, consumer] if dice.random() < 0.2 else [b"XLEN", key],
+            [b"XGROUP", b"DELCONSUMER", key, group, consumer] if rng.random() < 0.2 else [b"XLEN", key],
             [b"XREADGROUP", b"GROUP", group, consumer, *count, b"STREAMS", key, b">"],
             [b"XREADGROUP", b"GROUP", group, consumer, *count, b"STREAMS", key, b">"],
             [
@@ -133,7 +133,7 @@ def groups(dice: random.Random, ids: Ids) -> list[bytes]:
                 group,
                 consumer,
                 *count,
-                *some(dice, [b"NOACK"]),
+                *some(rng, [b"NOACK"]),
                 b"STREAMS",
                 key,
                 b"b",
@@ -148,12 +148,12 @@ def groups(dice: random.Random, ids: Ids) -> list[bytes]:
                 *count,
                 b"STREAMS",
                 key,
-                dice.choice([b"0", ids.old(), b"$", b"x"]),
+                rng.choice([b"0", ids.old(), b"$", b"x"]),
             ],
             [b"XACK", key, group, ids.old(), ids.old()],
             [b"XPENDING", key, group],
-            [b"XPENDING", key, group, ids.bound(), ids.bound(), b"%d" % dice.randrange(-1, 9), *some(dice, [consumer])],
-            [b"XPENDING", key, group, b"IDLE", idle, b"-", b"+", b"9", *some(dice, [consumer], [b"stranger"])],
+            [b"XPENDING", key, group, ids.bound(), ids.bound(), b"%d" % rng.randrange(-1, 9), *some(rng, [consumer])],
+            [b"XPENDING", key, group, b"IDLE", idle, b"-", b"+", b"9", *some(rng, [consumer], [b"stranger"])],
             [b"XCLAIM", key, group, consumer, idle, ids.old(), ids.old(), *options],
             [b"XCLAIM", key, group, consumer, idle, *(ids.old() for _ in range(9)), *options],
             [
@@ -162,17 +162,17 @@ def groups(dice: random.Random, ids: Ids) -> list[bytes]:
                 group,
                 consumer,
                 idle,
-                dice.choice([b"0", b"-", ids.old()]),
+                rng.choice([b"0", b"-", ids.old()]),
                 *count,
-                *some(dice, [b"JUSTID"]),
+                *some(rng, [b"JUSTID"]),
             ],
-            [b"XINFO", b"GROUPS", dice.choice(KEYS)],
+            [b"XINFO", b"GROUPS", rng.choice(KEYS)],
             [b"XINFO", b"CONSUMERS", key, group],
             [
                 b"XINFO",
                 b"STREAM",
                 key,
-                *some(dice, [b"FULL"], [b"FULL", b"COUNT", b"3"], [b"FULL", b"COUNT", b"0"], [b"x"]),
+                *some(rng, [b"FULL"], [b"FULL", b"COUNT", b"3"], [b"FULL", b"COUNT", b"0"], [b"x"]),
             ],
         ]
     )
@@ -180,18 +180,18 @@ def groups(dice: random.Random, ids: Ids) -> list[bytes]:
 
 @pytest.mark.long(keep=3)
 @pytest.mark.parametrize("seed", range(6))
-def test_replies_are_those_of_a_real_server(beside: Beside, seed: int):
-    dice = random.Random(seed)
-    ids = Ids(dice)
+def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+    rng = random.Random(seed)
+    ids = Ids(rng)
     for _ in range(4000):
-        words = dice.choice([entries, groups])(dice, ids)
-        reply = beside.call(*words, apart=INSTANTS.get(words[0]))
+        words = rng.choice([entries, groups])(rng, ids)
+        reply = both.call(*words, apart=INSTANTS.get(words[0]))
         if words[0] == b"XADD":
             ids.note(reply)
 
 
-def test_an_id_of_the_server_follows_its_clock_and_never_goes_back(beside: Beside):
-    call = beside.ours.call
+def test_an_id_of_the_server_follows_its_clock_and_never_goes_back(both: Comparison):
+    call = both.ours.call
     assert call(b"XADD", b"s", b"*", b"f", b"v", now_ms=5000) == b"$6\r\n5000-0\r\n"
     assert call(b"XADD", b"s", b"*", b"f", b"v", now_ms=5000) == b"$6\r\n5000-1\r\n"
     assert call(b"XADD", b"s", b"9000-7", b"f", b"v") == b"$6\r\n9000-7\r\n"
@@ -199,28 +199,28 @@ def test_an_id_of_the_server_follows_its_clock_and_never_goes_back(beside: Besid
     assert call(b"XTRIM", b"s", b"MAXLEN", b"~", b"1") == b":3\r\n"
 
 
-def test_a_large_stream_with_thousands_of_pending_entries(beside: Beside):
+def test_a_large_stream_with_thousands_of_pending_entries(both: Comparison):
     for i in range(1, 3000):
-        beside.call(b"XADD", b"s", b"%d-1" % i, b"f", b"%d" % i)
-    beside.call(b"XGROUP", b"CREATE", b"s", b"g", b"0")
+        both.call(b"XADD", b"s", b"%d-1" % i, b"f", b"%d" % i)
+    both.call(b"XGROUP", b"CREATE", b"s", b"g", b"0")
     for i in range(30):
-        beside.call(b"XREADGROUP", b"GROUP", b"g", b"c%d" % (i % 3), b"COUNT", b"90", b"STREAMS", b"s", b">")
+        both.call(b"XREADGROUP", b"GROUP", b"g", b"c%d" % (i % 3), b"COUNT", b"90", b"STREAMS", b"s", b">")
     for words in (
         [b"XPENDING", b"s", b"g"],
         [b"XINFO", b"GROUPS", b"s"],
         [b"XAUTOCLAIM", b"s", b"g", b"c0", b"0", b"500"],
     ):
-        beside.call(*words)
-    beside.call(b"XGROUP", b"DELCONSUMER", b"s", b"g", b"c1")
-    beside.call(b"XPENDING", b"s", b"g")
-    beside.call(b"XGROUP", b"DESTROY", b"s", b"g")
-    beside.call(b"XINFO", b"STREAM", b"s", apart=INSTANTS[b"XINFO"])
+        both.call(*words)
+    both.call(b"XGROUP", b"DELCONSUMER", b"s", b"g", b"c1")
+    both.call(b"XPENDING", b"s", b"g")
+    both.call(b"XGROUP", b"DESTROY", b"s", b"g")
+    both.call(b"XINFO", b"STREAM", b"s", apart=INSTANTS[b"XINFO"])
 
 
-def test_only_setid_takes_the_lowest_and_the_highest_id(beside: Beside) -> None:
-    beside.call(b"XADD", b"s", b"1-0", b"f", b"v")
-    beside.call(b"XGROUP", b"CREATE", b"s", b"g", b"$")
+def test_only_setid_takes_the_lowest_and_the_highest_id(both: Comparison) -> None:
+    both.call(b"XADD", b"s", b"1-0", b"f", b"v")
+    both.call(b"XGROUP", b"CREATE", b"s", b"g", b"$")
     for id in (b"+", b"-", b"(0"):
-        beside.call(b"XGROUP", b"CREATE", b"s", b"other", id)
-        beside.call(b"XGROUP", b"SETID", b"s", b"g", id)
-        beside.call(b"XREADGROUP", b"GROUP", b"g", b"c", b"STREAMS", b"s", b">")
+        both.call(b"XGROUP", b"CREATE", b"s", b"other", id)
+        both.call(b"XGROUP", b"SETID", b"s", b"g", id)
+        both.call(b"XREADGROUP", b"GROUP", b"g", b"c", b"STREAMS", b"s", b">")

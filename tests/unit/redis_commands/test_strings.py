@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from .beside import Beside
+    from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c", b"", b"\x00\r\n"]
 NUMBERS = [
@@ -38,7 +38,7 @@ NUMBERS += [
     b"-2.5",
     b"100000000000000000000.25",
 ]
-LIVES = [
+TTLS = [
     b"1000",
     b"100000",
     b"0",
@@ -54,33 +54,33 @@ LIVES = [
 OPTIONS = [b"NX", b"xx", b"GET", b"KEEPTTL", b"PERSIST", b"bogus", b"EX", b"px", b"ExAt", b"PXAT"]
 
 
-def request(dice: random.Random) -> list[bytes]:
-    key, value = dice.choice(KEYS), dice.choice([*NUMBERS, dice.randbytes(dice.randrange(20)), b"x" * 1500])
-    number, other, life = dice.choice(NUMBERS), dice.choice(NUMBERS), dice.choice(LIVES)
+def request(rng: random.Random) -> list[bytes]:
+    key, value = rng.choice(KEYS), rng.choice([*NUMBERS, rng.randbytes(rng.randrange(20)), b"x" * 1500])
+    number, other, ttl = rng.choice(NUMBERS), rng.choice(NUMBERS), rng.choice(TTLS)
 
     def options() -> list[bytes]:
-        chosen = dice.sample(OPTIONS, dice.choice([0, 0, 1, 1, 2, 3]))
+        chosen = rng.sample(OPTIONS, rng.choice([0, 0, 1, 1, 2, 3]))
         return [
             w
             for o in chosen
-            for w in ([o, dice.choice(LIVES)] if o.upper()[1:2] == b"X" and o.upper() not in (b"NX", b"XX") else [o])
+            for w in ([o, rng.choice(TTLS)] if o.upper()[1:2] == b"X" and o.upper() not in (b"NX", b"XX") else [o])
         ]
 
-    small = b"%d" % dice.randrange(-30, 30)
-    return dice.choice(
+    small = b"%d" % rng.randrange(-30, 30)
+    return rng.choice(
         [
             [b"GET", key],
             [b"SET", key, value],
             [b"set", key, value, *options()],
             [b"GETEX", key, *options()],
             [b"SETNX", key, value],
-            [b"SETEX", key, life, value],
-            [b"PSETEX", key, life, value],
+            [b"SETEX", key, ttl, value],
+            [b"PSETEX", key, ttl, value],
             [b"GETSET", key, value],
             [b"GETDEL", key],
-            [b"MGET", key, dice.choice(KEYS), dice.choice(KEYS)],
-            [b"MSET", key, value, dice.choice(KEYS), number],
-            [b"MSETNX", key, value, dice.choice(KEYS), number],
+            [b"MGET", key, rng.choice(KEYS), rng.choice(KEYS)],
+            [b"MSET", key, value, rng.choice(KEYS), number],
+            [b"MSETNX", key, value, rng.choice(KEYS), number],
             [b"MSET", key, value, number],
             [b"STRLEN", key],
             [b"APPEND", key, value],
@@ -89,21 +89,21 @@ def request(dice: random.Random) -> list[bytes]:
             [b"INCRBY", key, number],
             [b"DECRBY", key, number],
             [b"INCRBYFLOAT", key, number],
-            [b"INCRBYFLOAT", key, b"%.3f" % dice.uniform(-5, 5)],
-            [b"GETRANGE", key, small, b"%d" % dice.randrange(-30, 30)],
+            [b"INCRBYFLOAT", key, b"%.3f" % rng.uniform(-5, 5)],
+            [b"GETRANGE", key, small, b"%d" % rng.randrange(-30, 30)],
             [b"SUBSTR", key, number, other],
-            [b"SETRANGE", key, dice.choice([b"0", b"3", b"1100", number]), value[:30]],
-            [dice.choice([b"get", b"set", b"incr", b"mset", b"nosuch", b"strlen"]), *[value[:40]] * dice.randrange(5)],
+            [b"SETRANGE", key, rng.choice([b"0", b"3", b"1100", number]), value[:30]],
+            [rng.choice([b"get", b"set", b"incr", b"mset", b"nosuch", b"strlen"]), *[value[:40]] * rng.randrange(5)],
         ]
     )
 
 
 @pytest.mark.long(keep=2)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(beside: Beside, seed: int):
-    dice = random.Random(seed)
+def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+    rng = random.Random(seed)
     for _ in range(3000):
-        words = request(dice)
+        words = request(rng)
         if words[0] in (b"SETRANGE", b"SUBSTR") and words[2] == b"9223372036854775807":
             continue  # Redis adds up to a negative size there
-        beside.call(*words)
+        both.call(*words)

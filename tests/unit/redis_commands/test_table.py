@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._redis.table import commands
 
 if TYPE_CHECKING:
-    from .beside import RealServer
+    from .comparison import RealServer
 
 COMPARED = {"write", "readonly", "denyoom", "fast", "movablekeys", "blocking"}
 # Messages go through the log here, and the group's time is read behind a fence.

@@ -13,18 +13,18 @@ KEYS = [b"k%d" % i for i in range(12)] + [b"", b"\0", b"long:" * 300]
 class Model:
     """What a store holds, changed by the same calls."""
 
-    def __init__(self, dice: random.Random) -> None:
-        self.dice = dice
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
         self.keys: dict[tuple[int, bytes], tuple[int, int, object]] = {}
 
     def copy(self) -> dict:
         return dict(self.keys)
 
     def change(self, store: StoreByHand) -> None:
-        database, key = self.dice.choice([0, 0, 0, 3, 16]), self.dice.choice(KEYS)
+        database, key = self.rng.choice([0, 0, 0, 3, 16]), self.rng.choice(KEYS)
         there = self.keys.get((database, key))
         kind, end, value = there or (0, 0, None)
-        name = self.dice.choice(
+        name = self.rng.choice(
             ["string"] * 4
             + ["drop", "end", "splice", "splice", "move", "copy", "lose", "lose"]
             + ["element"] * 8
@@ -32,41 +32,41 @@ class Model:
         )
         match name:
             case "string":
-                end = self.dice.choice([0, 0, self.dice.randrange(1, 10**6)])
-                value = self.dice.randbytes(self.dice.choice([0, 5, 30, 1024, 1025, 5000]))
+                end = self.rng.choice([0, 0, self.rng.randrange(1, 10**6)])
+                value = self.rng.randbytes(self.rng.choice([0, 5, 30, 1024, 1025, 5000]))
                 store.string(database, key, value, end)
                 self.keys[database, key] = (STRING, end, value)
             case "drop":
                 store.drop(database, key)
                 self.keys.pop((database, key), None)
             case "end":
-                end = self.dice.choice([0, self.dice.randrange(1, 10**6)])
+                end = self.rng.choice([0, self.rng.randrange(1, 10**6)])
                 store.end(database, key, end)
                 if there:
                     self.keys[database, key] = (kind, end, value)
             case "splice" if kind in (0, STRING):
                 old = value or b""
-                at, gone = self.dice.randrange(0, 1500), self.dice.randrange(0, 20)
-                new = self.dice.randbytes(self.dice.randrange(1, 40))
+                at, gone = self.rng.randrange(0, 1500), self.rng.randrange(0, 20)
+                new = self.rng.randbytes(self.rng.randrange(1, 40))
                 store.splice(database, key, at, gone, new)
                 self.keys[database, key] = (STRING, end, old[:at].ljust(at, b"\0") + new + old[at + gone :])
             case "move" | "copy":
-                other = self.dice.choice([0, 3]), self.dice.choice(KEYS)
+                other = self.rng.choice([0, 3]), self.rng.choice(KEYS)
                 getattr(store, name)(database, key, *other)
                 if there and other != (database, key):
                     self.keys[other] = there
                     if name == "move":
                         del self.keys[database, key]
             case "element":
-                kind = kind if kind > STRING else self.dice.randrange(LIST, STREAM + 1)
+                kind = kind if kind > STRING else self.rng.randrange(LIST, STREAM + 1)
                 if there and there[0] == STRING:
                     store.drop(database, key)
                     value, end = None, 0
-                for _ in range(self.dice.choice([1, 1, 3, 70])):
-                    element = b"e%d" % self.dice.randrange(200)
-                    content = self.dice.randbytes(self.dice.choice([0, 0, 7, 2000 if self.dice.random() < 0.1 else 1]))
+                for _ in range(self.rng.choice([1, 1, 3, 70])):
+                    element = b"e%d" % self.rng.randrange(200)
+                    content = self.rng.randbytes(self.rng.choice([0, 0, 7, 2000 if self.rng.random() < 0.1 else 1]))
                     if kind == SORTED_SET:
-                        element = self.dice.randrange(50).to_bytes(8, "big") + element
+                        element = self.rng.randrange(50).to_bytes(8, "big") + element
                     store.element(database, key, kind, element, content)
                     pairs = dict(value or [])
                     cut = 8 if kind == SORTED_SET else 0
@@ -75,15 +75,15 @@ class Model:
                 self.keys[database, key] = (kind, end, value)
             case "lose" if kind > STRING:
                 cut = 8 if kind == SORTED_SET else 0
-                for element, _ in self.dice.sample(value, min(len(value), self.dice.choice([1, 2, 50, 300]))):
+                for element, _ in self.rng.sample(value, min(len(value), self.rng.choice([1, 2, 50, 300]))):
                     store.lose(database, key, element[cut:])
                     value = [pair for pair in value if pair[0] != element]
                 if value or kind == STREAM:
                     self.keys[database, key] = (kind, end, value)
                 else:
                     del self.keys[database, key]
-            case "rare" if self.dice.random() < 0.1:
-                if self.dice.random() < 0.5:
+            case "rare" if self.rng.random() < 0.1:
+                if self.rng.random() < 0.5:
                     store.flush(0)
                     self.keys = {at: value for at, value in self.keys.items() if at[0] != 0}
                 else:

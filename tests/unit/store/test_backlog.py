@@ -16,13 +16,13 @@ from .model import HASH, Model
 
 def logged(seed, count):
     """Entries of random changes, each with the state and the digest that it leads to."""
-    dice = random.Random(seed)
-    leader, model, found = StoreByHand(), Model(dice), []
+    rng = random.Random(seed)
+    leader, model, found = StoreByHand(), Model(rng), []
     leader.lead(1, 0)
     leader.agree(14)
     while len(found) < count:
         leader.begin_atomic_write(len(found) * 1000)
-        for _ in range(dice.randrange(1, 4)):
+        for _ in range(rng.randrange(1, 4)):
             model.change(leader)
         if (entry := leader.entry()) is not None:
             leader.logged(len(found) + 1)
@@ -41,9 +41,9 @@ def tidied(store):
 @pytest.mark.parametrize("seed", range(12))
 def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(seed):
     entries, states, digests = logged(seed, 300)
-    dice, together, singly, applied = random.Random(seed), StoreByHand(), StoreByHand(), 0
+    rng, together, singly, applied = random.Random(seed), StoreByHand(), StoreByHand(), 0
     while applied < len(entries):
-        some = entries[applied : applied + dice.choice([1, 2, 7, 100])]
+        some = entries[applied : applied + rng.choice([1, 2, 7, 100])]
         held, before = together.dump(500), states[applied - 1] if applied else {}
         assert together.apply_together(applied + 1, some) == len(some)
         applied += len(some)

@@ -15,10 +15,10 @@ from .model import Model
 class Member:
     """A leader that commits what it evaluates at once."""
 
-    def __init__(self, dice: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         self.store = StoreByHand()
         self.store.lead(1, 0)
-        self.model = Model(dice)
+        self.model = Model(rng)
         self.index = 0
 
     def commit(self) -> None:
@@ -43,19 +43,19 @@ def loaded(pieces) -> StoreByHand:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_dump_taken_during_changes_has_the_state_at_the_cut(seed):
-    dice = random.Random(seed)
-    member = Member(dice)
-    member.change(dice.choice([0, 10, 300]))
+    rng = random.Random(seed)
+    member = Member(rng)
+    member.change(rng.choice([0, 10, 300]))
     cuts = []
     for _ in range(3):  # several at once, begun at different times
-        cuts.append((member.store.dump(dice.choice([1, 100, 5000])), [], dict(member.model.keys), member.store.digest))
-        for _ in range(dice.randrange(40)):
-            member.change(dice.randrange(5))
-            member.store.tidy(dice.randrange(300))
+        cuts.append((member.store.dump(rng.choice([1, 100, 5000])), [], dict(member.model.keys), member.store.digest))
+        for _ in range(rng.randrange(40)):
+            member.change(rng.randrange(5))
+            member.store.tidy(rng.randrange(300))
             for dump, pieces, _, _ in cuts:
-                if dice.random() < 0.3:
+                if rng.random() < 0.3:
                     pieces.extend(piece for piece in [next(dump, None)] if piece is not None)
-    given_up = cuts.pop(dice.randrange(3))
+    given_up = cuts.pop(rng.randrange(3))
     del given_up
     for dump, pieces, wanted, digest in cuts:
         copy = loaded([*pieces, *dump])
@@ -142,11 +142,11 @@ def test_what_is_no_whole_and_sound_dump_changes_nothing():
         with pytest.raises(ValueError, match="dump"):
             mine.store.load([hostile])
         assert mine.store.committed() == before
-    dice = random.Random(8)
+    rng = random.Random(8)
     refused = 0
     for _ in range(600):
         damaged = bytearray(whole)
-        damaged[dice.randrange(len(whole))] ^= 1 << dice.randrange(8)
+        damaged[rng.randrange(len(whole))] ^= 1 << rng.randrange(8)
         try:
             copy = loaded([bytes(damaged)])
         except ValueError:

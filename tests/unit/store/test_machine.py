@@ -67,16 +67,16 @@ def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     group.call(b"SET", b"short", b"v", b"PX", b"20")
     group.call(b"SET", b"long", b"v", b"PX", b"100000")
     assert machine.get(b"short") == b"v"
-    assert 0 < machine.life(b"short") <= 20
-    assert machine.life(b"long") > 90_000
+    assert 0 < machine.ttl_ms(b"short") <= 20
+    assert machine.ttl_ms(b"long") > 90_000
     time.sleep(0.03)
     assert machine.get(b"short", settled=False) is UNDECIDED
-    assert machine.life(b"short", settled=False) is UNDECIDED
+    assert machine.ttl_ms(b"short", settled=False) is UNDECIDED
     assert machine.get_many([b"long", b"short"], settled=False) is UNDECIDED
     # by default the state decides, and the answer is a value or None, never anything else
     assert machine.get(b"short") == b"v"
     assert machine.get_many([b"long", b"short"]) == [b"v", b"v"]
-    assert machine.life(b"short") >= 0
+    assert machine.ttl_ms(b"short") >= 0
     assert machine.get(b"long") == b"v"
     # a leader whose clock is behind: the key has not expired, and that is the answer
     assert group.call(b"EXISTS", b"short", wall_ms=now) == 1
@@ -84,8 +84,8 @@ def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     # its clock advances: the key is removed
     assert group.call(b"EXISTS", b"short") == 0
     assert machine.get(b"short") is None
-    assert machine.life(b"short", True) is None
-    assert machine.life(b"long", True) > 90_000
+    assert machine.ttl_ms(b"short", True) is None
+    assert machine.ttl_ms(b"long", True) > 90_000
 
 
 def test_a_key_expires_by_the_group_time_before_it_is_removed(group):
@@ -102,7 +102,7 @@ def test_a_collection_is_no_value(group):
     for read in (lambda: group.machine.get(b"list"), lambda: group.machine.get_many([b"list"])):
         with pytest.raises(InvalidArgument, match="collection"):
             read()
-    assert group.machine.life(b"list") == -1
+    assert group.machine.ttl_ms(b"list") == -1
 
 
 def test_what_is_no_key_is_refused_and_keeps_no_state_alive(group):
@@ -190,7 +190,7 @@ def test_set_if_equal(group):
     assert group.call(b"SET", b"k", b"3", b"IFEQ", b"1", b"GET") == b"2"
     assert group.call(b"SET", b"k", b"3", b"GET", b"IFEQ", b"2", b"PX", b"50000") == b"2"
     assert group.machine.get(b"k") == b"3"
-    assert group.machine.life(b"k") > 0
+    assert group.machine.ttl_ms(b"k") > 0
     assert group.call(b"SET", b"none", b"3", b"IFEQ", b"") is None
     group.call(b"RPUSH", b"list", b"a")
     with pytest.raises(ReplyError, match="WRONGTYPE"):

@@ -109,11 +109,11 @@ def test_a_large_value_that_changes_often_takes_no_new_memory_each_time(store):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_large_values_do_not_touch_each_other(store, seed):
-    dice, model, empty = random.Random(seed), {}, store.bytes_in_use
+    rng, model, empty = random.Random(seed), {}, store.bytes_in_use
     for index in range(1, 150):
-        key, size = b"%d" % dice.randrange(8), dice.choice([1000, 100_000, 900_000, 1 << 20, 3 << 20])
+        key, size = b"%d" % rng.randrange(8), rng.choice([1000, 100_000, 900_000, 1 << 20, 3 << 20])
         store.begin_atomic_write()
-        if dice.random() < 0.3:
+        if rng.random() < 0.3:
             store.drop(0, key)
             model.pop(key, None)
         else:
@@ -121,7 +121,7 @@ def test_large_values_do_not_touch_each_other(store, seed):
             store.string(0, key, model[key])
         store.string(0, b"last", b"%d" % index)
         commit(store, index)
-        for _ in range(dice.randrange(3)):
+        for _ in range(rng.randrange(3)):
             store.tidy()
         if index % 10 == 0:
             assert {key: store.live(0, key) for key in model} == model

@@ -98,36 +98,36 @@ def test_writers_alone_free_what_a_reader_held_back():
 @pytest.mark.long(keep=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_readers_come_and_go_while_memory_is_reclaimed(seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     tree = VersionedMap(short=bool(seed % 2))
     empty = tree.bytes_in_use
     state: dict[bytes, bytes] = {}
     holds, pins, index = [], [], 0
     for step in range(1500):
-        for _ in range(dice.choice([1, 1, 5, 60])):
-            key = b"key:%d" % dice.randrange(400)
-            if dice.random() < 0.3:
+        for _ in range(rng.choice([1, 1, 5, 60])):
+            key = b"key:%d" % rng.randrange(400)
+            if rng.random() < 0.3:
                 assert tree.remove(key) == state.pop(key, None)
             else:
                 assert tree.put(key, b"%d" % step) == state.get(key)
                 state[key] = b"%d" % step
-        if dice.random() < 0.01:
+        if rng.random() < 0.01:
             tree.clear()
             state.clear()
         index += 1
         tree.seal(index)
         tree.commit(index)
-        if dice.random() < 0.2:
+        if rng.random() < 0.2:
             holds.append((tree.hold(), dict(state)))
-        if dice.random() < 0.1:
+        if rng.random() < 0.1:
             pins.append(tree.pin())
-        while holds and dice.random() < len(holds) / 20:
-            hold, model = holds.pop(dice.randrange(len(holds)))
+        while holds and rng.random() < len(holds) / 20:
+            hold, model = holds.pop(rng.randrange(len(holds)))
             assert hold.items() == sorted(model.items())
             hold.release()
-        while pins and dice.random() < len(pins) / 5:
-            tree.unpin(pins.pop(dice.randrange(len(pins))))
-        tree.tidy(dice.choice([0, 1, 7, 100]))
+        while pins and rng.random() < len(pins) / 5:
+            tree.unpin(pins.pop(rng.randrange(len(pins))))
+        tree.tidy(rng.choice([0, 1, 7, 100]))
     for hold, model in holds:
         assert hold.items() == sorted(model.items())
         hold.release()
@@ -145,16 +145,16 @@ def test_readers_come_and_go_while_memory_is_reclaimed(seed):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_queue_in_blocks_is_a_queue(seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     queue, model, first = NumberQueue(), deque(), 0
     for _ in range(60):
-        chosen, count = dice.choice(["push", "push", "drop_first", "drop_last", "reserve"]), dice.randrange(1500)
+        chosen, count = rng.choice(["push", "push", "drop_first", "drop_last", "reserve"]), rng.randrange(1500)
         if chosen == "reserve":
             queue.reserve(count)
             continue
         for _ in range(count):
             if chosen == "push":
-                model.append(dice.getrandbits(64))
+                model.append(rng.getrandbits(64))
                 queue.push(model[-1])
             elif model:
                 assert getattr(queue, chosen)() == (model.popleft() if chosen == "drop_first" else model.pop())

@@ -16,31 +16,31 @@ HASH = 5
 @pytest.mark.long(keep=5)
 @pytest.mark.parametrize("seed", range(25))
 def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     leader, follower = StoreByHand(), StoreByHand()
     term, index = 1, 0
-    model = Model(dice)
+    model = Model(rng)
     committed: dict = {}
     in_the_log: list[tuple[int, int, bytes, dict]] = []
     leader.lead(term, index)
-    leader.agree(dice.choice([0, 14]))
+    leader.agree(rng.choice([0, 14]))
 
     for step in range(150):
         logged = model.copy()
-        for _ in range(dice.randrange(6)):
-            undoable = dice.random() < 0.3
+        for _ in range(rng.randrange(6)):
+            undoable = rng.random() < 0.3
             before = model.copy()
             leader.begin_atomic_write(step * 1000, undoable=undoable)
-            for _ in range(dice.randrange(1, 4)):
+            for _ in range(rng.randrange(1, 4)):
                 model.change(leader)
-            if undoable and dice.random() < 0.6:
+            if undoable and rng.random() < 0.6:
                 leader.undo()
                 model.keys = before
                 assert leader.head() == before
         entry = leader.entry()
         if entry is None:
             assert model.keys == logged
-        elif dice.random() < 0.1:
+        elif rng.random() < 0.1:
             leader.refused()
             model.keys = logged
         else:
@@ -48,14 +48,14 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
             index += 1
             leader.logged(index)
             in_the_log.append((index, term, entry, model.copy()))
-        for _ in range(dice.randrange(3) if len(in_the_log) < 10 else len(in_the_log)):
+        for _ in range(rng.randrange(3) if len(in_the_log) < 10 else len(in_the_log)):
             if in_the_log:
                 at, of_term, entry, committed = in_the_log.pop(0)
                 assert leader.apply(at, of_term, entry) == 0
                 assert follower.apply(at, of_term, entry) == 0
                 assert leader.digest == follower.digest
-        if dice.random() < 0.05:  # another leader: what is in the log so far survives up to some point
-            survivors = in_the_log[: dice.randrange(len(in_the_log) + 1)]
+        if rng.random() < 0.05:  # another leader: what is in the log so far survives up to some point
+            survivors = in_the_log[: rng.randrange(len(in_the_log) + 1)]
             leader.follow()
             for at, of_term, entry, state in survivors:
                 assert leader.apply(at, of_term, entry) == 0
@@ -66,13 +66,13 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
             index = survivors[-1][0] if survivors else index
             term += 1
             leader.lead(term, index)
-        leader.tidy(dice.randrange(500))
+        leader.tidy(rng.randrange(500))
         if step % 15 == 0:
             assert leader.head() == model.keys
             assert leader.committed() == follower.committed() == committed
             assert leader.ends(0) == sorted((end, k) for (d, k), (_, end, _) in model.keys.items() if end and d == 0)
     third = StoreByHand()
-    third.load(follower.dump(dice.randrange(1, 3000)))
+    third.load(follower.dump(rng.randrange(1, 3000)))
     assert third.committed() == committed
     assert third.digest == follower.digest
     for at, of_term, entry, _ in in_the_log:

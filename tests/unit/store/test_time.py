@@ -46,8 +46,8 @@ class Group:
     KEYS = (b"a", b"b")
 
     def __init__(self, seed: int) -> None:
-        self.dice = random.Random(seed)
-        self.members = [Member(NOW + self.dice.randrange(-300, 300)) for _ in range(3)]
+        self.rng = random.Random(seed)
+        self.members = [Member(NOW + self.rng.randrange(-300, 300)) for _ in range(3)]
         self.log: list[Entry] = []
         self.committed = 0
         self.term = 0
@@ -60,12 +60,12 @@ class Group:
 
     def elect(self) -> None:
         """An uncommitted write may or may not be lost. Its caller learns nothing."""
-        del self.log[self.dice.randrange(self.committed, len(self.log) + 1) :]
+        del self.log[self.rng.randrange(self.committed, len(self.log) + 1) :]
         self.committed = len(self.log)
         self.waiting.clear()
         self.leader.store.follow()
         self.term += 1
-        self.leader = self.dice.choice(self.members)
+        self.leader = self.rng.choice(self.members)
         self.apply(self.leader)
         self.leader.store.lead(self.term, self.committed)
 
@@ -92,7 +92,7 @@ class Group:
         if write:
             self.values += 1
             value = b"value %d" % self.values
-            store.string(0, key, value, store_time(self.leader) + self.dice.randrange(1, 60))
+            store.string(0, key, value, store_time(self.leader) + self.rng.randrange(1, 60))
             written = [(key, value)]
         earlier = self.written(key, len(self.log)) - {found}
         entry = store.entry()
@@ -104,7 +104,7 @@ class Group:
 
     def read(self) -> None:
         """Read outside the loop, on any member, after a fence."""
-        member, key = self.dice.choice([self.leader, *self.members]), self.dice.choice(self.KEYS)
+        member, key = self.rng.choice([self.leader, *self.members]), self.rng.choice(self.KEYS)
         self.apply(member)
         value = member.machine.get(key, True)
         item = member.store.committed().get((0, key))
@@ -117,15 +117,15 @@ class Group:
         self.ended += value is None and item is not None
 
     def step(self) -> None:
-        chance = self.dice.random()
-        if chance < 0.3:
-            self.evaluate(self.dice.choice(self.KEYS), write=chance < 0.2)
-        elif chance < 0.65:
+        roll = self.rng.random()
+        if roll < 0.3:
+            self.evaluate(self.rng.choice(self.KEYS), write=roll < 0.2)
+        elif roll < 0.65:
             self.read()
-        elif chance < 0.72:
-            self.commit(self.dice.randrange(self.committed, len(self.log) + 1))
-        elif chance < 0.96:
-            self.dice.choice([self.leader, *self.members]).clock_ms += self.dice.choice(
+        elif roll < 0.72:
+            self.commit(self.rng.randrange(self.committed, len(self.log) + 1))
+        elif roll < 0.96:
+            self.rng.choice([self.leader, *self.members]).clock_ms += self.rng.choice(
                 [1, 5, 20, 40, 40, 80, -30, -90]
             )
         else:

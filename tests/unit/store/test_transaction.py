@@ -80,7 +80,7 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
     keys = [b"%05d" % number for number in range(400 if seed % 2 else 4000)]
     for begin in range(0, len(keys), 500):
         group.write(b"MSET", *(word for key in keys[begin : begin + 500] for word in (key, b"first")))
-    verdicts = set()
+    outcomes = set()
     for turn in range(150):
         then = group.machine.hold()
         before = versions(group.machine, then)
@@ -96,8 +96,8 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
 
         said, _ = group.judge(then, ranges=[(low, high)])
         assert said == (DONE if part(before) == part(after) else CHANGED), (turn, low, high)
-        verdicts.add(said)
-    assert verdicts == {DONE, CHANGED}
+        outcomes.add(said)
+    assert outcomes == {DONE, CHANGED}
 
 
 def test_an_expired_key_is_in_no_range(group):

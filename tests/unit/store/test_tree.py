@@ -11,25 +11,25 @@ import pytest
 from tenure._dev.tree_stress import VersionedMap
 
 
-def short_binary(dice: random.Random) -> bytes:
-    return bytes(dice.choice([0, 1, 2, 255]) for _ in range(dice.randrange(6)))
+def short_binary(rng: random.Random) -> bytes:
+    return bytes(rng.choice([0, 1, 2, 255]) for _ in range(rng.randrange(6)))
 
 
-def numbered(dice: random.Random) -> bytes:
-    return b"key:%d" % dice.randrange(3000)
+def numbered(rng: random.Random) -> bytes:
+    return b"key:%d" % rng.randrange(3000)
 
 
-def long_beginnings(dice: random.Random) -> bytes:
-    space = dice.choice([b"", b"users:", b"users:profile:of:the:user:with:number:", b"u", b"zz"])
-    return b"%b%d%b" % (space, dice.randrange(800), dice.choice([b"", b":name"]))
+def long_beginnings(rng: random.Random) -> bytes:
+    space = rng.choice([b"", b"users:", b"users:profile:of:the:user:with:number:", b"u", b"zz"])
+    return b"%b%d%b" % (space, rng.randrange(800), rng.choice([b"", b":name"]))
 
 
-def scattered(dice: random.Random) -> bytes:
-    return (dice.randrange(4000) * 0x9E3779B97F4A7C15 % 2**64).to_bytes(8, "little") * 2
+def scattered(rng: random.Random) -> bytes:
+    return (rng.randrange(4000) * 0x9E3779B97F4A7C15 % 2**64).to_bytes(8, "little") * 2
 
 
-def beyond_a_prefix(dice: random.Random) -> bytes:
-    return b"x" * (1500 + dice.randrange(3)) + b"%d" % dice.randrange(300)
+def beyond_a_prefix(rng: random.Random) -> bytes:
+    return b"x" * (1500 + rng.randrange(3)) + b"%d" % rng.randrange(300)
 
 
 STYLES = [short_binary, numbered, long_beginnings, scattered, beyond_a_prefix]
@@ -46,7 +46,7 @@ def look_around(tree: VersionedMap, model: dict[bytes, bytes], key: bytes) -> No
 @pytest.mark.parametrize("style", STYLES, ids=lambda style: style.__name__)
 @pytest.mark.parametrize("seed", range(6))
 def test_every_state_is_what_the_model_says(style, seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     tree = VersionedMap(short=bool(seed % 2), shared=bool(seed % 3))
     empty = tree.bytes_in_use
     head: dict[bytes, bytes] = {}
@@ -54,54 +54,54 @@ def test_every_state_is_what_the_model_says(style, seed):
     sealed: list[tuple[int, dict[bytes, bytes]]] = []
     held = []
     index = 0
-    removals = dice.uniform(0.05, 0.6)
+    removals = rng.uniform(0.05, 0.6)
 
     def change() -> None:
-        key = style(dice)
-        if dice.random() < removals:
+        key = style(rng)
+        if rng.random() < removals:
             assert tree.remove(key) == head.pop(key, None)
         else:
-            value = b"v" * dice.randrange(40) + b"%d" % dice.randrange(10**5)
+            value = b"v" * rng.randrange(40) + b"%d" % rng.randrange(10**5)
             assert tree.put(key, value) == head.get(key)
             head[key] = value
 
     for step in range(120):
-        for _ in range(dice.randrange(60)):
+        for _ in range(rng.randrange(60)):
             change()
-        if dice.random() < 0.01:
+        if rng.random() < 0.01:
             tree.clear()
             head.clear()
-        if dice.random() < 0.3:  # an aborted atomic write
+        if rng.random() < 0.3:  # an aborted atomic write
             before, version = dict(head), tree.version
             tree.save()
-            for _ in range(dice.randrange(30)):
+            for _ in range(rng.randrange(30)):
                 change()
             tree.undo()
             head = before
             assert tree.version == version
-        look_around(tree, head, style(dice))
-        event = dice.random()
+        look_around(tree, head, style(rng))
+        event = rng.random()
         if event < 0.7:
             index += 1
             tree.seal(index)
             sealed.append((index, dict(head)))
         if event < 0.5:
-            done = dice.randrange(len(sealed)) + 1
+            done = rng.randrange(len(sealed)) + 1
             committed = sealed[done - 1][1]
             assert tree.commit(sealed[done - 1][0])
             del sealed[:done]
         elif event > 0.9:
-            keep = dice.randrange(len(sealed) + 1)
+            keep = rng.randrange(len(sealed) + 1)
             tree.forget(sealed[keep - 1][0] if keep else (sealed[0][0] - 1 if sealed else index))
             head = dict(sealed[keep - 1][1] if keep else committed)
             del sealed[keep:]
-        if dice.random() < 0.08 and len(held) < 6:
+        if rng.random() < 0.08 and len(held) < 6:
             held.append((tree.hold(), committed))
-        if dice.random() < 0.07 and held:
-            state, model = held.pop(dice.randrange(len(held)))
+        if rng.random() < 0.07 and held:
+            state, model = held.pop(rng.randrange(len(held)))
             assert state.items() == sorted(model.items())
             state.release()
-        tree.tidy(dice.randrange(400))
+        tree.tidy(rng.randrange(400))
         if step % 20 == 0:
             assert tree.fault() is None
             assert tree.items() == sorted(head.items())

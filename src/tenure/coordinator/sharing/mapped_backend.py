@@ -139,7 +139,7 @@ class MappedBackend(SocketBackend):
     def ttl_ms(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
         reader = self._fenced(deadline := deadline_of(timeout_s))
-        if reader is not None and (found := reader.life(key, False)) is not UNDECIDED:
+        if reader is not None and (found := reader.ttl_ms(key, False)) is not UNDECIDED:
             return found
         return super().ttl_ms(key, left_of(deadline))
 
@@ -185,7 +185,7 @@ class MappedBackend(SocketBackend):
     async def ttl_ms_for_asyncio(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
         reader = await self._fenced_for_asyncio(deadline := deadline_of(timeout_s))
-        if reader is not None and (found := reader.life(key, False)) is not UNDECIDED:
+        if reader is not None and (found := reader.ttl_ms(key, False)) is not UNDECIDED:
             return found
         return await super().ttl_ms_for_asyncio(key, left_of(deadline))
 

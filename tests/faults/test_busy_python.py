@@ -140,19 +140,19 @@ def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book, seed: i
         address = cluster.status(leader)["redis"]
         idle = cluster.status(next(id for id in cluster.members if id != leader))["redis"]
         probe, stormy = (Probe(address, GET) for _ in range(2))
-        beside, beside_storm = (Probe(idle, PING) for _ in range(2))
-        with beside, probe, busy_python(cluster, leader, op="hold_gil", seconds=HOLD_S):
+        control, stormy_control = (Probe(idle, PING) for _ in range(2))
+        with control, probe, busy_python(cluster, leader, op="hold_gil", seconds=HOLD_S):
             began = time.monotonic()
             with contextlib.closing(Connection(cluster.port(leader))) as connection:
                 connection.ask(60.0, op="status")  # no request is served before the GIL is free
             held_s = time.monotonic() - began
         assert held_s > HOLD_S - 1.0, f"the GIL was not held: an answer came after {held_s:.2f} s"
         assert numbers(cluster) == before
-        with beside_storm, stormy, busy_python(cluster, leader, op="garbage", seconds=GARBAGE_S):
+        with stormy_control, stormy, busy_python(cluster, leader, op="garbage", seconds=GARBAGE_S):
             pass
         assert numbers(cluster) == before
-        probe.check(least=round(0.7 * HOLD_S / PROBE_EVERY_S), control=beside)
-        stormy.check(least=round(0.5 * GARBAGE_S / PROBE_EVERY_S), control=beside_storm)
+        probe.check(least=round(0.7 * HOLD_S / PROBE_EVERY_S), control=control)
+        stormy.check(least=round(0.5 * GARBAGE_S / PROBE_EVERY_S), control=stormy_control)
         judge(cluster, book)
 
 

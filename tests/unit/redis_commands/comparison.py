@@ -82,7 +82,7 @@ class RawClient:
         return line
 
 
-class Beside:
+class Comparison:
     """Both stores together. `call` compares their replies; `unordered` names commands whose replies are sets."""
 
     def __init__(self, server: RealServer, protocol: int) -> None:
