@@ -93,9 +93,10 @@ def public_names(root: Path, promised: Iterable[str] = ()) -> dict[str, str]:
             for name, member in target.all_members.items():
                 if not is_private(name) and (member.is_function or not is_protocol(name)):
                     found[f"{path}.{name}"] = described(member.final_target if member.is_alias else member)
-            for name, ways in target.overloads.items():  # of stubs: nothing but these tells of the call
-                if ways and not is_private(name):
-                    found[f"{path}.{name}"] = WAYS.join(map(described, ways))
+            for owner in (*reversed(target.mro()), target):  # a stub's overloads are not among its members
+                for name, ways in owner.overloads.items():
+                    if ways and not is_private(name) and (owner is target or name not in target.members):
+                        found[f"{path}.{name}"] = WAYS.join(map(described, ways))
 
     for module in public_modules(tree, documented_modules(root)):
         for name in exported(module):
