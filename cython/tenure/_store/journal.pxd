@@ -52,7 +52,9 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; 
 
 # ---- the thread that applies
 
+# Readers can see a record at once. Those that wait learn of it from the next `journal_announce`, which names its version.
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
+cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
 # The state was replaced, so earlier records no longer lead to it.
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 

@@ -43,8 +43,7 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
     return HEAD_WORDS + (size + 7) // 8
 
 
-cdef void publish(Journal* j, uint64_t newest, uint64_t version) noexcept nogil:
-    j.newest.store(newest, memory_order_release)        # release: the words before it
+cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
     # seq_cst: a thread that begins to wait announces that, and then checks once more; one of us sees the other
     j.version.store(version, memory_order_seq_cst)
     if j.readers.load(memory_order_seq_cst):
@@ -55,7 +54,8 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
     # relaxed: our own word. A reader that was at the end did not see this
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
-    publish(j, newest, version)
+    j.newest.store(newest, memory_order_release)        # release: the new `oldest`
+    journal_announce(j, version)
 
 
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
@@ -82,7 +82,7 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
         for i in range(size % 8):       # little-endian; loading what a short memcpy has just stored would stall
             word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
-    publish(j, end, behind)
+    j.newest.store(end, memory_order_release)           # release: the words before it
 
 
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil:

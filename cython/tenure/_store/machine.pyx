@@ -29,7 +29,9 @@ from tenure._store.dump cimport (
 from tenure._store.effects cimport effects_check, end_of, key_find
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.first_release cimport EarlierMachine
-from tenure._store.journal cimport Journal, journal_add, journal_new, journal_release, journal_restart, journal_retain
+from tenure._store.journal cimport (
+    Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
+)
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
@@ -87,6 +89,7 @@ cdef bint machine_apply(
         return False
     if s.versions.committed != before:
         journal_add(journal_of(s), before, s.versions.committed, command, size)
+        journal_announce(journal_of(s), s.versions.committed)
     return True
 
 
@@ -99,6 +102,8 @@ cdef size_t machine_apply_together(void* self, const Committed* entries, size_t 
     count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
     for i in range(count):      # only now: a watcher that has heard of a change must be able to read it
         journal_add(journal, versions[i], versions[i + 1], entries[i].bytes, entries[i].size)
+    if count:
+        journal_announce(journal, versions[count])
     return count
 
 

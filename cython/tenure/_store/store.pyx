@@ -23,7 +23,7 @@ from tenure._store.effects cimport (
 )
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
 from tenure._store.node cimport OWN_DATABASE, Root
-from tenure._store.space cimport space_at, space_free, space_new
+from tenure._store.space cimport fetch, space_at, space_free, space_new
 from tenure._store.tree cimport keys_equal
 from tenure._store.versions cimport (
     versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal,
@@ -203,6 +203,9 @@ cdef size_t store_apply_together(
     if s.term != 0:
         return 0                # a leader has these states already
     while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
+        if done + 2 < count:    # a backlog has left the caches
+            fetch(entries[done + 2].bytes)
+            fetch(entries[done + 2].bytes + entries[done + 2].size - 1)
         whole = effects_apply(&s.head, entries[done].bytes, entries[done].size) == EFFECTS_DONE
         versions[done] = s.versions.head.version
         done += 1

@@ -123,16 +123,24 @@ cdef inline int32_t below_in_leaf(const char* base, const Node* n, Key k, uint64
     return below_ties(base, n, 0, k, head, i)
 
 
+cdef inline uint64_t difference(const char* one, const char* other, uint32_t at) noexcept nogil:
+    """The bits in which the 8 bytes from `at` on differ."""
+    cdef uint64_t a, b
+    memcpy(&a, one + at, 8)
+    memcpy(&b, other + at, 8)
+    return a ^ b
+
+
 cdef inline int against_prefix(const Node* n, Key k) noexcept nogil:
     """Negative or positive: the key is before or after all keys here. 0: it has their common prefix."""
-    cdef uint64_t a, b
     cdef int order
     if n.skip == 0:
         return 0
-    if n.skip <= 8 and k.size >= 8:
-        memcpy(&a, k.bytes, 8)
-        memcpy(&b, node_prefix(n), 8)
-        if (a ^ b) << (64 - 8 * n.skip) == 0:
+    if n.skip <= 8:
+        if k.size >= 8 and difference(k.bytes, node_prefix(n), 0) << (64 - 8 * n.skip) == 0:
+            return 0
+    elif n.skip <= min(k.size, <uint32_t>16):
+        if difference(k.bytes, node_prefix(n), 0) | difference(k.bytes, node_prefix(n), n.skip - 8) == 0:
             return 0
     order = memcmp(k.bytes, node_prefix(n), min(k.size, n.skip))
     if order:
