@@ -136,4 +136,5 @@ def judged(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
             samples=summarize(ours.all()),
             reference_samples=summarize(theirs.all()),
             note=f"{len(ours)} rounds; both callers {caller}; cores: {series.where.name}",
+            turns=ours.ratios_to(theirs, fraction),
         )

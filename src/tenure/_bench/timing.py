@@ -80,18 +80,24 @@ class Rounds:
     def __len__(self) -> int:
         return len(self._rounds)
 
-    def median_of(self, fraction: float) -> float:
-        """The median of the rounds' percentiles: one slow second of the machine moves one round."""
-        return median(percentile(sorted(values), fraction) for values in self._rounds)
-
-    def percentile(self, fraction: float) -> float:
-        """As `median_of` if every round has ten timings above that percentile, else the percentile of all timings.
+    def percentiles(self, fraction: float) -> list[float]:
+        """The percentile of each round. Empty unless every round has ten timings above it.
 
         The p99 of a hundred timings is their maximum, which says only whether the round met a stall.
         """
-        if min(map(len, self._rounds)) * (1 - fraction) >= 10:
-            return self.median_of(fraction)
-        return percentile(sorted(self.all()), fraction)
+        if min(map(len, self._rounds)) * (1 - fraction) < 10:
+            return []
+        return [percentile(sorted(values), fraction) for values in self._rounds]
+
+    def percentile(self, fraction: float) -> float:
+        """The median of the rounds' percentiles or, if the rounds are too short, the percentile of all timings."""
+        of_rounds = self.percentiles(fraction)
+        return median(of_rounds) if of_rounds else percentile(sorted(self.all()), fraction)
+
+    def ratios_to(self, other: Rounds, fraction: float) -> tuple[float, ...]:
+        """Each round's percentile as a multiple of `other`'s in the same round. Empty if the rounds are too short."""
+        pairs = zip(self.percentiles(fraction), other.percentiles(fraction), strict=False)
+        return tuple(own / reference for own, reference in pairs)
 
     def all(self) -> array[int]:
         """Every timing."""

@@ -178,6 +178,16 @@ def test_one_stall_in_a_short_round_is_not_its_p99():
     assert rounds.percentile(0.5) == 409.5
 
 
+def test_a_machine_that_changes_its_speed_in_one_round_does_not_change_the_ratio():
+    ours, theirs = Rounds(), Rounds()
+    for own, reference in [(48, 40), (48, 40), (96, 40), (96, 80), (96, 80)]:
+        ours.add(array("q", [own] * 100))
+        theirs.add(array("q", [reference] * 100))
+    assert ours.percentile(0.5) / theirs.percentile(0.5) == 2.4
+    assert ours.ratios_to(theirs, 0.5) == (1.2, 1.2, 2.4, 1.2, 1.2)
+    assert ours.ratios_to(theirs, 0.99) == ()
+
+
 def test_commands_are_a_function_of_their_seed():
     def hash_of(seed):
         machine = KeyValueMachine()
