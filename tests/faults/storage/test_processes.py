@@ -31,8 +31,8 @@ def start(folder, flushes, faults):
 
 def kill(child):
     child.send_signal(signal.SIGKILL)
-    out, _ = child.communicate(timeout=30)
-    return [int(line) for line in out.splitlines() if line.isdigit()]
+    with child:  # not `communicate`, which skips the lines that `readline` has buffered
+        return [int(line) for line in child.stdout.read().splitlines() if line.isdigit()]
 
 
 def recovered(folder):
@@ -75,20 +75,18 @@ def test_without_the_seam_the_kernel_keeps_what_a_killed_process_wrote(tmp_path)
     assert recovered(folder) == seen + 1
 
 
-@pytest.mark.alone  # how far the log is ahead of its acknowledgements depends on scheduling
 def test_killed_at_random_moments_again_and_again(tmp_path):
     folder = tmp_path / "host"
     acknowledged = 0
     for delay in (0.0, 0.003, 0.01, 0.02, 0.04, 0.08):
         child = start(folder, 5000, "hold_unsynced")
-        first = int(child.stdout.readline())
-        assert first == acknowledged + 1
+        first = [int(child.stdout.readline()) for _ in range(4)]
+        assert first == list(range(acknowledged + 1, acknowledged + 5))
         time.sleep(delay)
-        acknowledged = max([first, *kill(child)])
+        acknowledged = max([*first, *kill(child)])
         last = recovered(folder)
         assert acknowledged <= last <= acknowledged + 1
         acknowledged = last
-    assert acknowledged > 20
 
 
 @pytest.fixture
