@@ -62,13 +62,6 @@ inline void pages_give_back(char* begin, std::size_t bytes, bool shared) noexcep
     madvise(begin, bytes, shared ? MADV_REMOVE : MADV_DONTNEED);
 }
 
-// Best effort, too.
-inline void pages_want_huge(char* begin, std::size_t bytes) noexcept {
-#if defined(MADV_HUGEPAGE)
-    madvise(begin, bytes, MADV_HUGEPAGE);
-#endif
-}
-
 inline void block_taken(void* block, std::size_t bytes) noexcept {
 #if defined(TENURE_POISONS)
     ASAN_UNPOISON_MEMORY_REGION(block, bytes);

@@ -18,7 +18,6 @@ cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
     char* space_map(size_t bytes, size_t align, bint shared, int* fd) noexcept
     void space_unmap(char* base, size_t bytes, int fd) noexcept
     void pages_give_back(char* begin, size_t bytes, bint shared) noexcept
-    void pages_want_huge(char* begin, size_t bytes) noexcept
     void block_taken(void* block, size_t bytes) noexcept
     uint32_t glance(const uint32_t* word) noexcept
     void grow_word(uint32_t* word, uint32_t by) noexcept
