@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import random
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tenure._bench.load import apply_all, evaluated
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import StoreByHand
-from tenure._store.watching import Watcher
+from tenure._store.watching import Watcher, await_change, journal_version
 
 from .model import HASH, Model
 
@@ -128,3 +130,13 @@ def test_a_watcher_gets_every_change_with_its_own_version():
     assert [change[0] for change in changes] == list(range(1, 601))
     assert index == 600
     assert together == seen(singly=True)
+
+
+def test_a_watcher_that_waits_is_woken_by_a_run():
+    machine = KeyValueMachine()
+    with ThreadPoolExecutor() as pool:
+        woken = pool.submit(await_change, machine, 0, 20)
+        time.sleep(0.05)  # it is asleep by now, unless the machine is busy
+        apply_all(machine, evaluated(100, value_bytes=8, key_space=20))
+        assert journal_version(machine) == 100
+        assert woken.result(10)

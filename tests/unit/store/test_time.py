@@ -125,9 +125,7 @@ class Group:
         elif roll < 0.72:
             self.commit(self.rng.randrange(self.committed, len(self.log) + 1))
         elif roll < 0.96:
-            self.rng.choice([self.leader, *self.members]).clock_ms += self.rng.choice(
-                [1, 5, 20, 40, 40, 80, -30, -90]
-            )
+            self.rng.choice([self.leader, *self.members]).clock_ms += self.rng.choice([1, 5, 20, 40, 40, 80, -30, -90])
         else:
             self.elect()
 

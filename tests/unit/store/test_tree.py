@@ -43,6 +43,22 @@ def look_around(tree: VersionedMap, model: dict[bytes, bytes], key: bytes) -> No
     assert tree.around(key) == (rank, at, keys[rank - 1] if rank else None, at)
 
 
+@pytest.mark.parametrize("size", range(1, 19))
+def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_place(size):
+    prefix = b"m" * size
+    for at in range(size):
+        tree = VersionedMap()
+        model = {prefix + bytes([number]): b"inside" for number in range(200)}
+        for key, value in model.items():
+            tree.put(key, value)
+        for byte in (b"a", b"z"):
+            key = prefix[:at] + byte + prefix[at + 1 :] + b"d"
+            look_around(tree, model, key)
+            assert tree.put(key, b"outside") is None
+            model[key] = b"outside"
+            look_around(tree, model, key)
+
+
 @pytest.mark.parametrize("style", STYLES, ids=lambda style: style.__name__)
 @pytest.mark.parametrize("seed", range(6))
 def test_every_state_is_what_the_model_says(style, seed):
