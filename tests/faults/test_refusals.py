@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, wrong_with
+from tests.faults.cluster import Cluster, judge, wait_until, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines, told
 
 from tenure.sim.history import Operation
@@ -82,6 +82,8 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
                 cluster.kill(leader)
                 cluster.kill(other)
                 time.sleep(REDIS_LIMIT_S + 0.2)
+                # If the leader had a command of every client, only their next commands are refused.
+                wait_until("a refusal", lambda clients=clients: clients.refused, 3 * REDIS_LIMIT_S)
                 cluster.start(other)
                 cluster.leader(among=(alone, other))
                 time.sleep(0.2)
@@ -89,7 +91,6 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
             assert not clients.too_slow, clients.too_slow
             history += clients.history
             cluster.start(leader)
-    assert clients.refused > 0
     wrong = judge_pipelines(history)
     assert wrong is None, wrong
 
