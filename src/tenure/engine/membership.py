@@ -378,7 +378,15 @@ class GroupMembership:
             if one.id in voters:
                 raise NotALearner(f"member {one.id} is already a voter", id=one.id)
             match = found["progress"].get(one.id, (found["last_index"], True))[0]
-            if match == 0 or found["last_index"] - match > CLOSE_ENTRIES:
-                raise LearnerBehind(f"member {one.id} is {found['last_index'] - match} entries behind", id=one.id)
+            if match == 0:
+                raise LearnerBehind(
+                    f"member {one.id} has not acknowledged any entry of this leader: check that it runs and can be "
+                    "reached, then promote it again",
+                    id=one.id,
+                )
+            if (missing := found["last_index"] - match) > CLOSE_ENTRIES:
+                raise LearnerBehind(
+                    f"member {one.id} is {missing} entries behind: promote it again when it has caught up", id=one.id
+                )
         elif one.change is Change.DEMOTE and one.id not in voters:
             raise InvalidArgument(f"member {one.id} is a learner", field="id")

@@ -433,12 +433,15 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         numeric_changes = [
             MemberChange(Change.PROMOTE, one.id) if one.change is Change.ADD_VOTER else one for one in numeric_changes
         ]
+        adds_voter = any(one.change is Change.ADD_VOTER for one in changes)
+        # A plain promotion waits too, but only until the leader must have heard from every learner that runs.
+        give_up_ns = time.monotonic_ns() + round(self._config.election_timeout_s * 1e9)
         behind: LearnerBehind | None = None
         while behind is None or not 0 <= deadline_ns <= time.monotonic_ns():
             try:
                 return self._group.change(numeric_changes, *how)
             except LearnerBehind as error:
-                if not any(one.change is Change.ADD_VOTER for one in changes):
+                if not adds_voter and time.monotonic_ns() > give_up_ns:
                     raise
                 behind = error
                 self._calls.pause(deadline_ns)

@@ -310,7 +310,7 @@ class Members(Protocol):
         Raises:
             UnknownMember: it does not belong to the group.
             NotALearner: it votes already.
-            LearnerBehind: it has not caught up yet; a retry may succeed.
+            LearnerBehind: it has not caught up within an election timeout; a retry may succeed.
         """
         ...
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from tests.ports import free_addresses
@@ -28,10 +29,10 @@ def eventually(condition, timeout_s=15.0):
     return found
 
 
-def join(cluster: Cluster, id: int, *, config=None) -> NativeEngine:
+def join(cluster: Cluster, id: int, *, config=None, address=None) -> NativeEngine:
     """Open a member that the group may know already, or will; it begins with what the others began with."""
     began = tuple(sorted(cluster.members))
-    addresses = free_addresses([id])
+    addresses = {id: address} if address else free_addresses([id])
     machine = cluster.machine()
     engine = NativeEngine(
         machine,
@@ -109,6 +110,26 @@ def test_one_member_becomes_three(grow, machine):
     write(cluster, 20, name=b"m")
     same_everywhere(cluster)
     assert [cluster.engines[id].configuration().voters for id in (1, 2, 3)] == [(1, 2, 3)] * 3
+
+
+def test_a_promotion_waits_for_the_learners_first_acknowledgement(grow):
+    cluster = grow(1, config=Config(heartbeat_s=0.05, election_timeout_s=10.0))
+    first = cluster.engines[1]
+    (address,) = free_addresses([2]).values()
+    first.add_learner(2, address)
+    with ThreadPoolExecutor(1) as pool:
+        promotion = pool.submit(first.promote, 2, timeout=30)
+        assert not wait([promotion], timeout=0.2).done
+        join(cluster, 2, address=address)
+        assert promotion.result().voters == (1, 2)
+
+
+def test_a_learner_that_does_not_run_is_not_promoted(grow):
+    first = grow(1).engines[1]
+    first.add_learner(2, free_addresses([2])[2])
+    with pytest.raises(errors.LearnerBehind, match="member 2 has not acknowledged any entry of this leader: check"):
+        first.promote(2, timeout=30)
+    assert first.configuration().learners == (2,)
 
 
 def test_the_new_members_carry_the_group_on(grow):
