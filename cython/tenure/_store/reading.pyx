@@ -321,6 +321,10 @@ cdef class View:
         key_of(key, &name)
         return view_ttl_ms(self, database, name, settled)
 
+    def life(self, bytes key not None, bint settled=True, uint32_t database=0):
+        """The earlier name of `ttl_ms`."""
+        return self.ttl_ms(key, settled, database)
+
     def count(self, uint32_t database=0):
         cdef Query query = Query(database, True, Key(NULL, 0), 0)
         return read(self, find_count, &query, None)
