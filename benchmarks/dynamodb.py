@@ -24,7 +24,7 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure.engine.addresses import free_ports
+from tenure.engine.ports import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,7 +17,7 @@ from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE
 from tenure._redis.codec import encode
-from tenure.engine.addresses import free_ports
+from tenure.engine.ports import free_ports
 
 PAYLOAD = 64
 

@@ -25,7 +25,7 @@ from tenure._bench.live import KEY_SPACE
 from tenure._bench.redis import Answers
 from tenure._bench.results import Finding, Goal, found_in_turns
 from tenure._bench.timing import in_turns, processor_seconds
-from tenure.engine.addresses import free_ports
+from tenure.engine.ports import reserved_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -79,11 +79,10 @@ def leads(port: int) -> bool:
 @contextmanager
 def three_members(directory: Path) -> Iterator[Members]:
     """A cluster of etcd with its directories in `directory`."""
-    ports = free_ports(6)
-    clients, peers = ports[:3], ports[3:]
-    cluster = ",".join(f"m{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
     processes: list[int] = []
-    with ExitStack() as stack:
+    with reserved_ports(6) as ports, ExitStack() as stack:
+        clients, peers = ports[:3], ports[3:]
+        cluster = ",".join(f"m{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
         for i in range(3):
             command = [
                 "etcd", "--name", f"m{i}", "--data-dir", str(directory / f"etcd-{i}"), "--enable-v2",

@@ -17,9 +17,9 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator, commands
 from tenure.engine import NativeEngine, State
-from tenure.engine.addresses import free_ports
 from tenure.engine.credentials import new_secret
 from tenure.engine.memory_limit import resident_bytes
+from tenure.engine.ports import reserved_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from tenure.coordinator import Transaction
 
-__all__ = ["KEY_SPACE", "LiveCluster", "free_ports"]
+__all__ = ["KEY_SPACE", "LiveCluster"]
 
 KEY_SPACE = 100_000
 PREPARED = 4096
@@ -200,23 +200,16 @@ class LiveCluster:
             secret_file = str(directory / "secret")
             with os.fdopen(os.open(secret_file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as stream:
                 stream.write(new_secret())
+        with reserved_ports(3) as ports:
+            self._start(directory, ports, payload_bytes, secret_file, groups, busy_poll_s)
+
+    def _start(self, directory: Path, ports: list[int], *options: object) -> None:
         cluster_id = os.urandom(16)
-        addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
+        addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
         try:
             for id in addresses:
                 place = str(directory / f"member-{id}")
-                self.members[id] = Remote(
-                    f"member-{id}",
-                    LiveMember,
-                    place,
-                    cluster_id,
-                    id,
-                    addresses,
-                    payload_bytes,
-                    secret_file,
-                    groups,
-                    busy_poll_s,
-                )
+                self.members[id] = Remote(f"member-{id}", LiveMember, place, cluster_id, id, addresses, *options)
             self.leader_id = self._await_leader()
         except BaseException:
             self.close()

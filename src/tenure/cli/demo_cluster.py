@@ -19,7 +19,7 @@ from typing import IO, TYPE_CHECKING, Any, Self
 
 from tenure._core.clock import now_ns
 from tenure.admin.client import ask_status
-from tenure.engine.addresses import free_ports
+from tenure.engine.ports import reserved_ports
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -95,7 +95,8 @@ class DemoCluster:
         """
         self.directory = directory
         self._rate = rate
-        ports = iter(free_ports(9))
+        self._reservation = contextlib.ExitStack()
+        ports = iter(self._reservation.enter_context(reserved_ports(9)))
         self.members = {
             id: Member(
                 id=id,
@@ -222,7 +223,8 @@ class DemoCluster:
         return self
 
     def __exit__(self, *exc_info: Any) -> None:
-        self.stop()
+        with self._reservation:
+            self.stop()
 
 
 def close_pipes(member: Member) -> None:

@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from tenure._store.machine import KeyValueMachine
-from tenure.engine.addresses import free_ports
 from tenure.engine.cluster_name import UNNAMED
 from tenure.engine.native import NativeEngine
+from tenure.engine.ports import free_ports
 from tenure.errors import AddressUnavailable, InvalidArgument
 
 if TYPE_CHECKING:

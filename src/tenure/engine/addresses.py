@@ -8,15 +8,12 @@ resolved at once.
 from __future__ import annotations
 
 import ipaddress
-import itertools
-import random
 import socket
 
 from tenure.config import refuse
 
-__all__ = ["dialled", "free_ports", "is_unspecified", "listening", "written"]
+__all__ = ["dialled", "is_unspecified", "listening", "written"]
 
-PORTS = range(20_000, 32_768)  # below those that Linux gives to outgoing connections while a member is down
 MOST_NAME_CHARACTERS = 253
 
 
@@ -95,21 +92,3 @@ def is_unspecified(host: str) -> bool:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
         return False
-
-
-def free_ports(count: int) -> list[int]:
-    """Loopback ports that are free now. Another process may still take one first."""
-    # A generator of its own, since processes with the same seed would choose the same ports.
-    ports = random.Random().sample(PORTS, 1000)
-    return list(itertools.islice(filter(is_free, ports), count))
-
-
-def is_free(port: int) -> bool:
-    """Whether the port is free."""
-    with socket.socket() as one:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            one.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True

@@ -10,14 +10,16 @@ from __future__ import annotations
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._host.python.host_core import CAMPAIGN
 from tenure._store.machine import KeyValueMachine
-from tenure.coordinator.store import Store, free_addresses
+from tenure.coordinator.store import Store
 from tenure.engine import NativeEngine, State
-from tenure.errors import AddressUnavailable, InvalidArgument, Timeout
+from tenure.engine.ports import reserved_ports
+from tenure.errors import InvalidArgument, Timeout
 
 if TYPE_CHECKING:
     import os
@@ -29,7 +31,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster"]
 
-ATTEMPTS = 5  # another process may take a free port before a member binds it
 POLL_S = 0.005
 STAND_AGAIN_S = 0.1
 
@@ -75,28 +76,22 @@ class Cluster:
         self._config = config
         self._redis = "127.0.0.1:0" if redis else None
         self._groups = groups
+        self._reservation = ExitStack()
         self.addresses: Mapping[int, str] = {}
         self.engines: dict[int, NativeEngine] = {}
         self.stores: dict[int, Store] = {}
         try:
-            self._open(range(1, size + 1))
+            self._open(size)
             self._found()
         except BaseException:
             self.close()
             raise
 
-    def _open(self, ids: range) -> None:
-        for attempt in range(1, ATTEMPTS + 1):
-            self.addresses = free_addresses(ids)
-            try:
-                with ThreadPoolExecutor(len(ids)) as pool:  # starting mostly waits for the disk
-                    list(pool.map(self.start, ids))
-            except AddressUnavailable:
-                self._end_all()
-                if attempt == ATTEMPTS:
-                    raise
-            else:
-                return
+    def _open(self, size: int) -> None:
+        ports = self._reservation.enter_context(reserved_ports(size))
+        self.addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
+        with ThreadPoolExecutor(size) as pool:  # starting mostly waits for the disk
+            list(pool.map(self.start, self.addresses))
 
     def _found(self) -> None:
         """Have the first member stand for election at once, and again while the others do not hear it yet."""
@@ -170,14 +165,12 @@ class Cluster:
 
     def close(self) -> None:
         """Stop every member, and remove the directory if it was a temporary one."""
-        self._end_all()
-        if self._temporary is not None:
-            self._temporary.cleanup()
-
-    def _end_all(self) -> None:
         if self.engines:
             with ThreadPoolExecutor(len(self.engines)) as pool:
                 list(pool.map(lambda id: self.stop(id, graceful=False), list(self.engines)))
+        self._reservation.close()
+        if self._temporary is not None:
+            self._temporary.cleanup()
 
     def __enter__(self) -> Self:
         return self

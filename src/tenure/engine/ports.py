@@ -1,0 +1,56 @@
+"""Chooses loopback ports for members that tenure starts itself, as in the demo and in test clusters."""
+
+from __future__ import annotations
+
+import random
+import socket
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
+
+from tenure.errors import AddressUnavailable
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["free_ports", "reserved_ports"]
+
+PORTS = range(20_000, 32_768)  # below those that Linux gives to outgoing connections while a member is down
+MOST_TRIES = 1000
+
+
+@contextmanager
+def reserved_ports(count: int) -> Iterator[list[int]]:
+    """Yield free ports, which no other process of tenure chooses until the block ends.
+
+    Each port has a socket that is bound but does not listen. A server that sets SO_REUSEADDR, as members do, can listen
+    beside it. So the port stays reserved before the server starts, and while the server is down.
+
+    Raises:
+        AddressUnavailable: too few ports are free.
+    """
+    ports: list[int] = []
+    # A generator of its own, since processes with the same seed would try the same ports.
+    candidates = random.Random().sample(PORTS, min(len(PORTS), MOST_TRIES))
+    with ExitStack() as holders:
+        while len(ports) < count:
+            if not candidates:
+                raise AddressUnavailable(
+                    f"too few ports from {PORTS[0]} to {PORTS[-1]} are free on 127.0.0.1: check that the loopback "
+                    "interface is up, and stop programs that use these ports"
+                )
+            port = candidates.pop()
+            holder = holders.enter_context(socket.socket())
+            try:
+                holder.bind(("127.0.0.1", port))  # without SO_REUSEADDR, so that it fails on a reserved port
+            except OSError:
+                holder.close()
+            else:
+                holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                ports.append(port)
+        yield ports
+
+
+def free_ports(count: int) -> list[int]:
+    """Return ports that are free now. Another process may still take one first."""
+    with reserved_ports(count) as ports:
+        return ports
