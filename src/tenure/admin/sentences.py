@@ -63,3 +63,12 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
         for peer in report.get("peers", ())
         if peer["trouble"]
     ]
+
+
+def version_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """Which members run which version, if they differ."""
+    found: dict[str, list[int]] = {}
+    for report in reports:
+        if "version" in report:
+            found.setdefault(report["version"], []).append(report["member_id"])
+    return [f"{', '.join(map(str, by))}: version {version}" for version, by in found.items() if len(found) > 1]

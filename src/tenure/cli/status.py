@@ -52,7 +52,7 @@ WIDE = 120
 def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path | None, wait: float | None) -> None:
     """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
     from tenure.admin.client import split_address
-    from tenure.admin.sentences import notice_lines, unreachable_lines
+    from tenure.admin.sentences import notice_lines, unreachable_lines, version_lines
 
     for address in addresses:
         try:
@@ -70,10 +70,16 @@ def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path |
     else:
         console = console_for_tables()
         console.print(status_table(list(reports.items()), wide=console.width >= WIDE))
-        errors = (f"{address}: {report['error']}" for address, report in reports.items() if "error" in report)
-        for line in (*errors, *notice_lines(reports.values()), *unreachable_lines(reports.values())):
+        errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
+        found = reports.values()
+        for line in (*errors, *notice_lines(found), *unreachable_lines(found), *version_lines(found)):
             console.print(line, markup=False, soft_wrap=True)
     sys.exit(0 if done else 1)
+
+
+def error_line(address: str, error: str) -> str:
+    """The error, beginning with the address."""
+    return error if error.startswith(address) else f"{address}: {error}"
 
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
