@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 import math
+import os
 import warnings
 from fractions import Fraction
 from typing import TYPE_CHECKING, Any, Literal
@@ -119,7 +120,7 @@ class Config:
         max_pending_reads: Above this number of waiting quorum reads, a leader refuses further ones with `Overloaded`.
             Values: 1 to 2147483647.
         max_frame_bytes: The largest frame that a member accepts from a peer. If `max_queued_bytes` is between 16 and 40
-            MiB, this defaults to the same value. Values: at least twice `max_message_bytes`, at most 4 GiB less 1 byte.
+            MiB, this defaults to the same value. Values: at least twice `max_message_bytes`, and below 4 GiB.
         max_queued_bytes: How many bytes may be queued for one slow peer. Above this size, messages to it are dropped
             and sent again later. Values: at least `max_frame_bytes`.
         segment_bytes: The size of one file of the log. Values: at least twice `max_message_bytes`.
@@ -139,7 +140,7 @@ class Config:
             loses acknowledged writes. Values: "always" or "never".
         stall_limit_s: A leader whose disk takes longer than this for a write gives up leadership. None:
             `election_timeout_s`. Values: above 0.
-        call_timeout_s: The default timeout of calls. Values: above 0.
+        call_timeout_s: The default timeout of calls, except for waiting for a lock. Values: above 0.
         shutdown_timeout_s: How long a graceful stop may take. Values: above 0.
         busy_poll_s: How long a member polls for answers of its peers and its disk before it sleeps. 0.00002 makes
             quorum reads about a quarter faster if the members have their cores to themselves. If other programs compute
@@ -293,6 +294,8 @@ class Config:
     def _check_files(self) -> None:
         for field in CREDENTIAL_FILES:
             name: object = getattr(self, field)
+            if isinstance(name, os.PathLike):
+                object.__setattr__(self, field, name := os.fspath(name))
             if name is not None and (not isinstance(name, str) or not name):
                 raise refuse(field, f"{name!r} is not a file name")
         if (self.certificate_file is None) != (self.key_file is None):
@@ -370,3 +373,12 @@ class Config:
             "max_queued_bytes": self.max_queued_bytes,
             **({} if self.max_memory_bytes is None else {"max_memory_bytes": self.max_memory_bytes}),
         }
+
+
+def checked_config(given: object) -> Config:
+    """Return the argument `config`, or the default settings for None."""
+    if given is None:
+        return Config()
+    if not isinstance(given, Config):
+        raise refuse("config", f"expected a tenure.Config, not {type(given).__name__}: write Config(name=value, ...)")
+    return given

@@ -58,7 +58,7 @@ class NotLeader(Refused):
 
 
 class LeaseUnavailable(Refused):
-    """No valid lease covers this instant. Nothing raises this class today.
+    """No valid lease covers this instant. Never raised; kept for compatibility.
 
     `try_lease_read()` returns None instead, and `lease_read()` asks a quorum.
     """
@@ -68,7 +68,7 @@ class LeaseUnavailable(Refused):
 
 
 class ClockUnavailable(LeaseUnavailable):
-    """The clock for leases cannot be read. Nothing raises this class today.
+    """The clock for leases cannot be read. Never raised; kept for compatibility.
 
     A member without that clock holds no lease, and every read asks a quorum.
     """
@@ -514,7 +514,7 @@ class ProtocolError(TenureError):
 
 
 class HandshakeRefused(ProtocolError):
-    """Two members refused to talk to each other. Nothing raises this class today.
+    """Two members refused to talk to each other. Never raised; kept for compatibility.
 
     `tenure status` shows refused members with the reason.
     """

@@ -89,7 +89,7 @@ cdef object locked_by(pid, path):
     elif pid is None:
         message = f"another process uses {directory}"
     else:
-        message = f"process {pid}{name_of(pid)} uses {directory}: only one process can open it at a time"
+        message = f"process {pid}{name_of(pid)} uses {directory}: stop that process, or use another directory"
     return errors.DirectoryLocked(f"{message}. To share a store, pass shared=True to every tenure.open", path=path, pid=pid)
 
 

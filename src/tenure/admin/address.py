@@ -12,6 +12,8 @@ def split_address(address: str) -> tuple[str, int]:
         ValueError: the address is invalid.
     """
     host, colon, port = address.rpartition(":")
+    if "://" in address:
+        raise ValueError("expected host:port, not a URL")
     # Addresses go into headers and lines of text, so they must not contain line breaks.
     if not colon or not host or not host.isprintable() or " " in host or not port.isdecimal() or int(port) > 65535:
         raise ValueError(f"{address!r} is not host:port")

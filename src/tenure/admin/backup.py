@@ -27,6 +27,7 @@ logger = logging.getLogger("tenure.admin")
 
 CONTENT_TYPE = "application/zip"
 STALL_S = 60.0  # for a client to accept the next part of the archive
+OLDER_MEMBER = "this member runs a release without backups: stop a member and copy its directory instead"
 
 
 class ResponseBody(io.RawIOBase):
@@ -96,10 +97,7 @@ def receive(chunks: Iterator[bytes], file: IO[bytes]) -> Manifest:
     file.truncate()
     file.writelines(chunks)
     file.flush()  # a full disk is not the member's fault
-    try:
-        return verify(file, "the download")
-    except MigrationError as error:
-        raise MigrationError(f"{error} (see the member's log)") from error
+    return verify(file, "the download", "see the member's log")
 
 
 def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLContext | None) -> Iterator[bytes]:
@@ -113,6 +111,8 @@ def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLCont
             with connection.getresponse() as response:
                 if response.status != 200:
                     refusal = wire.error_from_json(json.loads(response.read(MAX_BYTES)))
+                    if refusal is not None and str(refusal) == "there is no /v1/backup":
+                        raise ProtocolError(OLDER_MEMBER)
                     raise refusal or ProtocolError(f"it answers with status {response.status}")
                 while chunk := response.read(CHUNK_BYTES):
                     yield chunk

@@ -92,7 +92,9 @@ def exchange(
     except (http.client.HTTPException, ValueError) as error:
         if sent:
             raise OutcomeUnknown(f"{address} did not report the outcome: {error}") from None
-        raise ProtocolError(f"{address} is not an admin endpoint: {error}") from error
+        raise ProtocolError(
+            f"{address} is not an admin endpoint: use a member's `admin` address, not its `redis` or `peer` address"
+        ) from error
     finally:
         connection.close()
     if not isinstance(answer, dict):

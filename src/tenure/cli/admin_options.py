@@ -35,7 +35,7 @@ ca_option = click.option(
     "--ca",
     envvar="TENURE_CA",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Use HTTPS, and trust the authority in this file. [default: $TENURE_CA]",
+    help="For admin addresses: use HTTPS, and trust the authority in this file. [default: $TENURE_CA]",
 )
 
 
@@ -48,7 +48,7 @@ def admin_options(command: Decorated) -> Decorated:
             type=click.FloatRange(0.05, 60),
             default=10.0,
             show_default=True,
-            help="Retry a temporarily refused call for this many seconds.",
+            help="With --admin: retry a temporarily refused call for this many seconds.",
         ),
         click.option(
             "--token-file",

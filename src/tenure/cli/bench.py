@@ -51,7 +51,7 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
     "--busy-poll",
     type=click.IntRange(1, 1000),
     metavar="MICROSECONDS",
-    help="Measure members that poll for so long before they sleep: the setting `busy_poll_s`.",
+    help="Measure members that poll this long before they sleep: the setting `busy_poll_s`.",
 )
 @click.option("--goals", is_flag=True, help="Also show the developers' goals, which are set for an idle machine.")
 @click.option("--strict", is_flag=True, help="Show the goals, and end with exit code 1 if a result misses its floor.")

@@ -48,10 +48,14 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         "--ca",
         envvar="TENURE_CA",
         type=FILE,
-        help="Use TLS, and trust the authority in this file. [default: $TENURE_CA]",
+        help="With --redis: use TLS, and trust the authority in this file. [default: $TENURE_CA]",
     )
     @click.option(
-        "--timeout", type=click.FloatRange(0.05), default=10.0, show_default=True, help="Seconds to wait for an answer."
+        "--timeout",
+        type=click.FloatRange(0.05),
+        default=10.0,
+        show_default=True,
+        help="With --redis: seconds to wait for an answer.",
     )
     @functools.wraps(command)
     def run(addresses: str, password_file: Path | None, ca: Path | None, timeout: float, **arguments: Any) -> None:

@@ -319,9 +319,18 @@ def member_tables(table: Any) -> dict[int, dict[str, Any]]:
 
 
 def named_unknown(unknown: list[str], known: Iterable[str]) -> str:
-    """Describe unknown settings, each with its closest match."""
-    meant = [(name, difflib.get_close_matches(name, known, 1)) for name in unknown]
-    return "unknown settings: " + ", ".join(f"{name} ({like[0]}?)" if like else name for name, like in meant)
+    """Describe unknown settings, each with the part of the file where it belongs, or with its closest match."""
+    parts = {
+        "at the top of the file": KNOWN,
+        "in [config]": {field.name for field in dataclasses.fields(Config)},
+        "in a member's table": {field.name for field in dataclasses.fields(MemberAddresses)},
+    }
+    described = []
+    for name in unknown:
+        hints = [f"it belongs {part}" for part, names in parts.items() if name in names]
+        hints += [f"{like}?" for like in difflib.get_close_matches(name, known, 1)]
+        described.append(f"{name} ({hints[0]})" if hints else name)
+    return "unknown settings: " + ", ".join(described)
 
 
 def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:

@@ -72,10 +72,21 @@ class Connection:
                 self._socket = tls.wrap_socket(self._socket, server_hostname=address[0], do_handshake_on_connect=False)
                 self._socket.do_handshake()
             greeting = [b"HELLO", b"3"] + ([] if password is None else [b"AUTH", b"default", password.encode()])
-            self.ask(greeting, min(timeout_s, GREET_S))
+            self._greet(greeting, min(timeout_s, GREET_S))
         except BaseException:
             self.close()
             raise
+
+    def _greet(self, greeting: Sequence[bytes], timeout_s: float) -> None:
+        try:
+            self.ask(greeting, timeout_s)
+        except (ConnectionError, ValueError) as error:  # ValueError: a reply in another protocol
+            if is_from_signal_handler(error):
+                raise
+            raise ConnectionError(
+                "the server closed the connection or spoke another protocol: check that the member runs, that this is "
+                "its `redis` address, and whether it needs TLS"
+            ) from error
 
     def ask(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""

@@ -65,13 +65,15 @@ def written(host: str, port: int) -> str:
 
 def split(field: str, text: str) -> tuple[str, int]:
     """Split "host:port", and remove the brackets of an IPv6 address."""
+    if "://" in text:  # not repeated in the message, since a URL may contain a password
+        raise refuse(field, 'expected "host:port", not a URL')
     host, colon, port = text.rpartition(":")
     if not colon or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise refuse(field, f'{text!r} is not "host:port"')
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:
-        raise refuse(field, f'{text!r}: an IPv6 address stands in brackets, as in "[::1]:{port}"')
+        raise refuse(field, f'{text!r}: an IPv6 address must be in brackets, as in "[::1]:{port}"')
     return host, int(port)
 
 

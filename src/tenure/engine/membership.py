@@ -86,9 +86,11 @@ def open_roster(
             groups=groups,
         )
     if found.cluster_id != cluster_id:
+        # A directory has only the UUID that is derived from the name.
+        how = " by its name or by this UUID" if called(found.cluster_id) == str(found.cluster_id) else ""
         raise ForeignCluster(
             f"{directory} belongs to cluster {called(found.cluster_id)}, not to {called(cluster_id)}: to keep using "
-            "its data, name that cluster in the settings; to start a new cluster, use another directory",
+            f"its data, name that cluster in the settings{how}; to start a new cluster, use another directory",
             path=str(directory),
             found=str(found.cluster_id),
             expected=str(cluster_id),

@@ -18,7 +18,7 @@ from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config, check_listen_address, refuse
+from tenure.config import Config, check_listen_address, checked_config, refuse
 from tenure.engine.addresses import dialled, is_unspecified, listening, written
 from tenure.engine.applying import ApplyPump
 from tenure.engine.builds import note_build
@@ -114,7 +114,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             AddressUnavailable: the address cannot be listened on.
         """
         check_threads()
-        config = Config() if config is None else config
+        config = checked_config(config)
         directory = os.path.abspath(directory)  # noqa: PTH100 - whatever becomes of the working directory
         addresses = reached(members, insecure=config.insecure)
         check_member_id("member_id", member_id)

@@ -113,7 +113,7 @@ class Backup:
 # -------------------------------------------------------------------------------------------------------------- reading
 
 
-def verify(file: IO[bytes], name: str) -> Manifest:
+def verify(file: IO[bytes], name: str, remedy: str = "copy it again, or use another backup") -> Manifest:
     """Read a whole backup and return its manifest. Raises `MigrationError` if it is damaged or incomplete."""
     try:
         with zipfile.ZipFile(file) as archive:
@@ -130,7 +130,7 @@ def verify(file: IO[bytes], name: str) -> Manifest:
                         pass
             return Manifest(found["id"], found["cluster"], found["taken"], found["version"], snapshots)
     except DAMAGE as error:
-        raise MigrationError(f"{name} is not an intact backup: {error}") from error
+        raise MigrationError(f"{name} is not an intact backup ({error}): {remedy}") from error
 
 
 def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int, voters: Sequence[int]) -> Manifest:

@@ -18,9 +18,21 @@ import pytest
 
 import tenure
 from certificates import Authority
+from tenure import admin
+from tenure.admin.client import ask_status
 from tenure.coordinator import clock, remote
+from tenure.coordinator.connection import Connection
 from tenure.coordinator.sessions import Session
-from tenure.errors import Closed, Conflict, CredentialsError, InvalidArgument, OutcomeUnknown, Timeout, Unauthorized
+from tenure.errors import (
+    Closed,
+    Conflict,
+    CredentialsError,
+    InvalidArgument,
+    OutcomeUnknown,
+    ProtocolError,
+    Timeout,
+    Unauthorized,
+)
 from tenure.testing import Cluster
 
 pytestmark = pytest.mark.timeout(120)
@@ -275,3 +287,12 @@ def test_members_with_a_certificate_are_checked(tmp_path):
             assert kv.increment("n") == 1
         with tenure.connect(address, tls=ssl.create_default_context()) as kv, pytest.raises(CredentialsError):
             kv.get("n")
+
+
+def test_another_address_of_a_member_is_named_as_the_likely_mistake(tmp_path):
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store, admin.serve(store) as server:
+        for port in (store.engine.port, server.port):
+            with pytest.raises(ConnectionError, match="that this is its `redis` address"):
+                Connection(("127.0.0.1", port), None, None, 10)
+        with pytest.raises(ProtocolError, match="use a member's `admin` address"):
+            ask_status(store.engine.redis_address, timeout=10)

@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import time
+import uuid
 
 import pytest
 from tests.ports import free_addresses
@@ -249,3 +250,19 @@ def test_an_embedded_member_has_an_admin_endpoint(tmp_path):
         store["k"] = b""
         told = admin.ask_status(f"127.0.0.1:{endpoint.port}")
     assert (told["state"], told["keys"], told["redis_address"]) == ("leader", 1, store.engine.redis_address)
+
+
+def test_settings_in_a_dictionary_are_refused_by_name(tmp_path):
+    with pytest.raises(InvalidArgument, match=r"config: expected a tenure\.Config, not dict"):
+        tenure.open(tmp_path / "data", config={"fsync": "always"})
+    assert not (tmp_path / "data").exists()
+
+
+def test_a_cluster_whose_name_is_unknown_is_opened_by_the_uuid_in_the_message(tmp_path):
+    identity = uuid.uuid4()
+    with tenure.open(tmp_path / "data", cluster=identity) as store:
+        store["k"] = b"v"
+    with pytest.raises(ForeignCluster, match=f"belongs to cluster {identity}.*its name or by this UUID"):
+        tenure.open(tmp_path / "data")
+    with tenure.open(tmp_path / "data", cluster=str(identity)) as store:
+        assert store["k"] == b"v"

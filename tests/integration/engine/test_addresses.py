@@ -95,6 +95,7 @@ def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
     [
         ("0.0.0.0:7101", None, "cannot be dialled"),
         ("::1:7101", None, "in brackets"),
+        ("redis://127.0.0.1:7101", None, "not a URL"),
         ("two words:7101", None, "neither a numeric address nor a name"),
         ("nobody.invalid:7101", None, 'say where it listens besides, as "0.0.0.0:7101"'),
         ("one.example:7101", "one", 'not "host:port"'),

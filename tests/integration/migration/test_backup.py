@@ -17,6 +17,7 @@ from tests.ports import free_addresses
 import tenure
 from tenure import admin
 from tenure._store.machine import KeyValueMachine
+from tenure.admin.wire import HttpRefusal
 from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
 from tenure.engine import NativeEngine
@@ -176,6 +177,14 @@ def test_without_a_token_only_an_endpoint_on_loopback_makes_backups(cluster, tmp
         run(*command, token=None)
         server._server.server_name = "0.0.0.0"  # as with `insecure`, but without opening a port to the network
         assert "admin_token_file" in run(*command, token=None, code=1)
+
+
+def test_a_release_without_backups_is_named(cluster, tmp_path, monkeypatch):
+    def answer_as_201b816_does(*_):
+        raise HttpRefusal("there is no /v1/backup", http_code="not_found")
+
+    monkeypatch.setattr("tenure.admin.backup.send_backup", answer_as_201b816_does)
+    assert "stop a member and copy its directory" in back_up(cluster.leader, tmp_path / "backup", code=1)
 
 
 def test_restore_refuses_damage_and_directories_in_use(cluster, tmp_path):

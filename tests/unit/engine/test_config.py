@@ -168,3 +168,7 @@ def test_any_other_address_needs_credentials_or_the_insecure_setting(address):
 def test_a_name_is_no_numeric_address():
     with pytest.raises(InvalidArgument, match="not a numeric address"):
         check_listen_address("localhost", insecure=True, lacking=[])
+
+
+def test_a_credential_file_may_be_a_path(tmp_path):
+    assert Config(secret_file=tmp_path / "secret") == Config(secret_file=str(tmp_path / "secret"))
