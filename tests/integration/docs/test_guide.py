@@ -148,7 +148,7 @@ def test_console_examples(document, place):
         assert output.count('"ready": true') == 3
         assert "tenure_term " in output
         assert '{"healthy": true}' in output
-        assert "OK\ngreen" in output
+        assert "\ngreen\n" in output
         assert output.count("leader") >= 2
     if document == "docs/security.md":
         assert output.count('"ready": true') == 3

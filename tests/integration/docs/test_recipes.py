@@ -427,3 +427,23 @@ def test_every_recipe_is_tested():
     text = (ROOT / DOCUMENT).read_text()
     tested = set(re.findall(r'recipe\("(\w+)"\)', Path(__file__).read_text()))
     assert set(re.findall(r"^## (.*)$", text, re.MULTILINE)) == tested
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("recipe", [DOCUMENT], indirect=True)
+def test_a_lock_admits_one_export_and_the_shell_switches_a_flag(recipe):
+    pytest.importorskip("fastapi", reason="no build for this interpreter")
+    cooked = recipe("A lock and a flag")
+    cooked.write_files()
+    serve, switch_off = cooked.commands
+    server = cooked.start(serve)
+    port = cooked.port("--port")
+    cooked.until(lambda: cooked.logs().count("startup complete") >= 2 and answers(port, "/docs"), "two workers")
+    with tenure.open(cooked.folder / "data", shared=True) as store, store.lock("export") as lock:
+        assert ask(port, "/export", "POST")[0] == 409
+        earlier = lock.token
+    status, token = ask(port, "/export", "POST")
+    assert (status, int(token) > earlier) == (200, True)
+    cooked.run(switch_off)
+    cooked.until(lambda: ask(port, "/export", "POST")[0] == 503, "the flag")
+    stop_all(cooked, server)
