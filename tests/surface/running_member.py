@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -21,16 +20,12 @@ from pathlib import Path
 from typing import Any
 
 import redis
+from tests.ports import free_port
 
 LIMIT_S = 60.0
 TOKEN = "a-token-for-the-surface"
 ABSENT = 2
 SAMPLE = re.compile(r"tenure_(\w+?)(?:\{(.*)\})? \S+")
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        return int(taken.getsockname()[1])
 
 
 @contextmanager

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import socket
 import stat
 
 import pytest
@@ -147,8 +146,7 @@ def test_a_secret_is_not_added_if_members_would_refuse_the_file(tmp_path):
 
 def test_what_is_lacking_for_other_machines_is_said(tmp_path):
     flags = ["--id", "1", "--cluster", "c", "--directory", str(tmp_path / "d")]
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
+    (port,) = free_ports(1)
     done = tenure("serve", *flags, "--peer", f"127.0.0.1:{port}", "--listen", f"0.0.0.0:{port}")
     assert done.returncode == 2
     assert "tenure secret" in done.stderr

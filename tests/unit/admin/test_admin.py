@@ -11,6 +11,7 @@ import time
 from contextlib import suppress
 
 import pytest
+from tests.ports import free_port
 
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status
@@ -268,8 +269,7 @@ def test_percentiles_of_few_samples():
 
 
 def test_a_member_that_is_closed_while_it_reports_says_what_can_still_be_said(tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{free_port()}"
     machine = KeyValueMachine()
     engine = NativeEngine(machine, directory=tmp_path, cluster_id=bytes(16), member_id=1, members={1: address})
     status = engine.status

@@ -10,6 +10,7 @@ import threading
 import time
 
 import pytest
+from tests.ports import free_port
 
 from tenure import errors
 from tenure.admin import AdminClient, AdminServer, MemberControl, wire
@@ -431,8 +432,7 @@ def test_a_snapshot_is_taken_where_it_was_asked_for(endpoints):
 
 
 def test_a_client_tries_the_next_address_when_a_connection_is_refused(endpoints):
-    with socket.create_server(("127.0.0.1", 0)) as gone:
-        nobody = f"127.0.0.1:{gone.getsockname()[1]}"
+    nobody = f"127.0.0.1:{free_port()}"
     leader = endpoints()
     assert AdminClient([nobody, leader.address]).post("/v1/transfer-leader", {"target": 3}) == {"leader": 3}
     with pytest.raises(ConnectionError, match=nobody):

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import socket
 
 import pytest
 from click.testing import CliRunner
+from tests.ports import free_port
 
 from tenure.admin import AdminServer, MemberControl
 from tenure.cli.app import app
@@ -114,8 +114,7 @@ def test_a_follower_that_cannot_redirect_names_the_leader(address, engine):
 
 
 def test_an_address_without_a_server_exits_with_1():
-    with socket.create_server(("127.0.0.1", 0)) as gone:
-        address = f"127.0.0.1:{gone.getsockname()[1]}"
+    address = f"127.0.0.1:{free_port()}"
     done = tenure("members", "list", "--admin", address)
     assert done.exit_code == 1
     assert address in done.stderr
