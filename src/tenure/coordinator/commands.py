@@ -182,7 +182,7 @@ REFUSALS = (
     ("ERR unknown command 'TENURE.", "older_member", OLDER_MEMBER),
     ("ERR not a request that clients may make", "older_member", OLDER_MEMBER),
     ("WRONGTYPE", "wrong_type", "the value is a collection, made by a Redis client"),
-    ("ERR value is not an integer", "not_an_integer", "the value is not a number: it must be a 64-bit integer"),
+    ("ERR value is not an integer", "not_an_integer", "the value is not a number of 64 bits"),
     ("ERR increment or decrement would overflow", "overflow", "the sum does not fit into 64 bits"),
     ("ERR string exceeds", "too_large", "the value would be too large"),
 )

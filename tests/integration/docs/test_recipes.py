@@ -425,7 +425,7 @@ def test_pytest_finds_the_fixtures(recipe):
 
 def test_every_recipe_is_tested():
     text = (ROOT / DOCUMENT).read_text()
-    tested = set(re.findall(r'recipe\("(\w+)"\)', Path(__file__).read_text()))
+    tested = set(re.findall(r'recipe\("([\w ]+)"\)', Path(__file__).read_text()))
     assert set(re.findall(r"^## (.*)$", text, re.MULTILINE)) == tested
 
 
