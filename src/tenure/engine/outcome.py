@@ -158,8 +158,8 @@ REFUSED_FOR_GOOD: Mapping[int, str] = {
     Code.BAD_CHANGE: "this is not a valid membership change",
 }
 
-# After these codes a read may be retried at once under a new id: it only failed to find the leader.
-TRANSIENT = frozenset({Code.NOT_LEADER, Code.NO_LEADER, Code.TRANSFER, Code.STEPPED_DOWN})
+# After these codes a read may be retried under a new id: it found no leader, or its attempt ended before it began.
+TRANSIENT = frozenset({Code.NOT_LEADER, Code.NO_LEADER, Code.TRANSFER, Code.STEPPED_DOWN, Code.GIVEN_UP})
 
 
 def is_transient(code: int) -> bool:

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from tenure.config import Config
+from tenure.engine.outcome import Code
 from tenure.errors import Closed, Timeout
 
 from .cluster import Cluster
@@ -39,6 +40,18 @@ def test_what_the_first_attempt_took_is_part_of_the_time_limit(left_alone, timeo
     with pytest.raises(Timeout, match="no quorum"):
         left_alone.linearizable_read(timeout=timeout)
     assert LIMIT_S <= time.monotonic() - began < LIMIT_S + ATTEMPT_S - 0.4
+
+
+def test_an_attempt_that_a_stalled_member_never_began_is_repeated(tmp_path, monkeypatch):
+    cluster = Cluster(tmp_path, 1)
+    try:
+        engine = cluster.leader()
+        call, outcomes = engine._calls.call, [(Code.GIVEN_UP, 0, 0, 0, None)]
+        monkeypatch.setattr(engine._calls, "call", lambda *given: outcomes.pop() if outcomes else call(*given))
+        assert engine.linearizable_read(timeout=30) >= 1
+        assert not outcomes
+    finally:
+        cluster.close()
 
 
 def test_a_read_without_a_leader_is_confirmed_once_there_is_one(tmp_path):
