@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.ports import free_port
 
-from tenure._host.python.host_core import HostCore
+from tenure._host.python.host_core import CAMPAIGN, HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
 from tenure._store.machine import KeyValueMachine
 
@@ -104,6 +104,19 @@ class Cluster:
     def leader(self, *besides: Member) -> Member:
         candidates = [m for m in self.members.values() if m not in besides]
         return wait_until(lambda: next((m for m in candidates if m.open and m.leads()), None))
+
+    def elect_now(self) -> Member:
+        """Get the first leader without waiting for an election timeout."""
+        first = self.members[1]
+
+        def has_won() -> bool:
+            if not first.core.gauges()["leader"]:
+                first.core.call(CAMPAIGN, None, 0, -1)
+                time.sleep(0.1)
+            return first.leads()
+
+        wait_until(has_won)
+        return first
 
     def follower(self) -> Member:
         leader = self.leader()

@@ -66,10 +66,11 @@ def test_a_full_store_says_so_to_python(tmp_path: Path):
 
 def test_a_value_of_the_largest_size_can_be_read_at_every_member(tmp_path: Path):
     value = os.urandom(LARGEST)
-    patience = {"election_ticks": 200, "redis_time_limit_ns": 30_000_000_000}
+    # On a busy machine, copying the value delays heartbeats by seconds.
+    patience = {"election_ticks": 6000, "redis_time_limit_ns": 30_000_000_000}
     with (
         clusters.cluster(tmp_path, 3, max_frame_bytes=Config().max_frame_bytes, **patience) as made,
-        Wire(made.leader().port) as leader,
+        Wire(made.elect_now().port) as leader,
         Wire(made.follower().port) as follower,
     ):
         assert follower.call("SET", "largest", value) == OK
