@@ -16,7 +16,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 
 from .cluster import BUSY_ELECTION_S, FAST, Cluster
-from .test_snapshots import EVERY, counters, files, index_of, until, write
+from .test_snapshots import EVERY, counters, files, until, write
 
 BEHIND = 3
 KEYS = 3000
@@ -285,16 +285,18 @@ def test_a_member_that_is_at_a_snapshot_does_not_hold_the_log_for_ever(linked):
 
 def test_a_file_that_is_damaged_at_the_leader_is_written_anew(linked):
     cluster = linked()
-    leader, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    until(lambda: counters(leader)["snapshot_index"] > last - EVERY, "no snapshot was taken")
-    time.sleep(0.3)
-    newest = max((cluster.folder / str(leader.member_id)).glob("snap-*"), key=lambda path: index_of(path.name))
-    content = bytearray(newest.read_bytes())
-    content[len(content) // 2] ^= 1
-    newest.write_bytes(content)
+    _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
+    senders = list(cluster.engines.values())  # both, since either may lead by the time that the file is needed
+    for sender in senders:
+        until(lambda sender=sender: sender.applied_index >= last, "a member lags")
+        sender.take_snapshot(timeout=30)  # after this one, no other is due
+        for file in (cluster.folder / str(sender.member_id)).glob("snap-*"):
+            content = bytearray(file.read_bytes())
+            content[len(content) // 2] ^= 1
+            file.write_bytes(content)
     cluster.start(BEHIND)
     cluster.caught_up(last)
-    assert counters(leader)["snapshots_damaged"] == 1
+    assert max(counters(sender)["snapshots_damaged"] for sender in senders) == 1
     assert counters(cluster.behind)["snapshots_installed"] == 1
 
 
