@@ -26,6 +26,7 @@ from tests.faults.netns import Namespaces
 from tests.faults.proxy import Network
 from tests.faults.wall_clocks import WallClock
 from tests.ports import free_ports
+from tests.threads import threads_of
 
 import tenure
 from tenure.sim.linearizability import Verdict, check
@@ -272,11 +273,9 @@ class Cluster:
     def stop(self, id: int) -> None:
         """SIGSTOP, and wait until every thread has stopped."""
         os.kill(self.processes[id].pid, signal.SIGSTOP)
-        tasks = Path(f"/proc/{self.processes[id].pid}/task")
 
         def still() -> bool:
-            states = [(task / "stat").read_text().rpartition(")")[2].split()[0] for task in tasks.iterdir()]
-            return all(state == "T" for state in states)
+            return {thread.state for thread in threads_of(self.processes[id].pid)} == {"T"}
 
         wait_until(f"member {id} stands still", still, 5.0, 0.001)
         self.stopped.add(id)

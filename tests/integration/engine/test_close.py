@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.ports import free_addresses
+from tests.threads import threads_of
 
 import tenure
 from tenure import errors
@@ -185,7 +186,7 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
 def test_no_thread_and_no_descriptor_is_left(clusters):
     def count():
         gc.collect()
-        return len(os.listdir("/proc/self/task")), len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        return len(threads_of()), len(os.listdir("/proc/self/fd"))  # noqa: PTH208
 
     def round_trip():
         cluster = clusters(3)

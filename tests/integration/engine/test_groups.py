@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shutil
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.ports import free_addresses
+from tests.threads import threads_of
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -20,6 +20,7 @@ from tenure.testing import Cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
 GROUPS = 8
 
@@ -33,7 +34,7 @@ def eventually(true: Callable[[], bool], limit_s: float = 20.0) -> None:
 
 def threads_of_the_host() -> list[str]:
     """Those of compiled code, which have names for the system."""
-    return sorted(name.read_text() for name in Path("/proc/self/task").glob("*/comm") if "tenure" in name.read_text())
+    return sorted(thread.name for thread in threads_of() if "tenure" in thread.name)
 
 
 def test_each_group_has_a_state_a_log_and_a_leader_of_its_own() -> None:
@@ -60,6 +61,7 @@ def test_each_group_has_a_state_a_log_and_a_leader_of_its_own() -> None:
 def test_groups_cost_no_threads() -> None:
     with Cluster(1) as one:
         alone = threads_of_the_host()
+        assert alone
         assert len(one.engines[1].groups) == 1
     with Cluster(1, groups=100):
         assert threads_of_the_host() == alone

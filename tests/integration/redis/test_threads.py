@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import socket
 import threading
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.ports import free_port
+from tests.threads import threads_of
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -24,6 +23,7 @@ from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.faults.proxy import Network
 
@@ -39,11 +39,7 @@ def threaded(tmp_path: Path) -> Iterator[Member]:
 
 
 def names_of_threads() -> list[str]:
-    found = []
-    for task in Path("/proc/self/task").iterdir():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # others come and go
-            found.append((task / "comm").read_text().strip())
-    return found
+    return [thread.name for thread in threads_of()]
 
 
 def test_threads_have_names_and_end_with_their_member(tmp_path: Path) -> None:
