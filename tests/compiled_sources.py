@@ -6,6 +6,7 @@ text with a few patterns, so it sees every `cimport` and every quoted include of
 
 from __future__ import annotations
 
+import functools
 import importlib.machinery
 import re
 from collections.abc import Iterator
@@ -56,26 +57,28 @@ def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str
                 yield words[0]
 
 
+@functools.cache  # hundreds of modules name the same files
+def named_in(source: Path) -> frozenset[Path]:
+    """The declarations and headers of ours that `source` itself names."""
+    found = [SOURCES / name for name in INCLUDE.findall(source.read_text())]
+    if source.suffix == ".pyx":
+        found.append(source.with_suffix(".pxd"))
+    if source.suffix != ".hpp":
+        for name in imported_names(source, when_compiled=True):
+            # The proof build cimports generated copies outside `cython/`. Their originals are inside it.
+            name = name.replace("tenure._dev.proof.raft", "tenure._raft")
+            parts = name.replace("tenure._dev.proof.evaluator", "tenure._host.evaluator").split(".")
+            found += (SOURCES.joinpath(*parts[:length]).with_suffix(".pxd") for length in (len(parts), len(parts) - 1))
+    return frozenset(filter(Path.exists, set(found)))
+
+
 def dependencies(source: Path) -> set[Path]:
     """Every file of ours that goes into the compilation of `source`, itself included."""
     found: set[Path] = set()
-    waiting = [source]
-    while waiting:
-        path = waiting.pop()
-        if path in found or not path.exists():
-            continue
-        found.add(path)
-        if path.suffix == ".pyx":
-            waiting.append(path.with_suffix(".pxd"))
-        waiting.extend(SOURCES / name for name in INCLUDE.findall(path.read_text()))
-        if path.suffix != ".hpp":
-            for name in imported_names(path, when_compiled=True):
-                # The proof build cimports generated copies outside `cython/`. Their originals are inside it.
-                name = name.replace("tenure._dev.proof.raft", "tenure._raft")
-                parts = name.replace("tenure._dev.proof.evaluator", "tenure._host.evaluator").split(".")
-                waiting.extend(
-                    SOURCES.joinpath(*parts[:length]).with_suffix(".pxd") for length in (len(parts), len(parts) - 1)
-                )
+    fresh = {source} if source.exists() else set()
+    while fresh:
+        found |= fresh
+        fresh = set().union(*map(named_in, fresh)) - found
     return found
 
 
@@ -99,6 +102,16 @@ def trouble_with(name: str, source: Path, package_folder: Path) -> str | None:
     built_ns = built.stat().st_mtime_ns
     newer = sorted(str(path.relative_to(ROOT)) for path in dependencies(source) if path.stat().st_mtime_ns > built_ns)
     return f"{name} is older than {', '.join(newer)}" if newer else None
+
+
+def same_version() -> dict[str, str]:
+    """The variable that keeps a run of `setup.py` in this checkout from changing the package's version.
+
+    After a commit it would write a new one. Processes that start later in the test run would then be of another build.
+    """
+    from tenure import __version__
+
+    return {"SETUPTOOLS_SCM_PRETEND_VERSION": __version__}
 
 
 def has_stub(name: str) -> bool:

@@ -23,7 +23,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 import leftovers
 import lengthy
 import turns
-from compiled_sources import ROOT, compiled_modules, trouble_with
+from compiled_sources import ROOT, compiled_modules, same_version, trouble_with
 from turns import needs_the_wheel, one_at_a_time, shared_folder
 
 # No deadline: the time of one example depends on the machine and on instrumentation, not on the code under test.
@@ -102,7 +102,7 @@ def distributions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
         if not (folder / "built").exists():
             built = subprocess.run(
                 [sys.executable, "-m", "build", "--no-isolation", "--outdir", str(folder), str(ROOT)],
-                check=False, env=environment, capture_output=True, text=True,
+                check=False, env=environment | same_version(), capture_output=True, text=True,
             )  # fmt: skip
             assert built.returncode == 0, built.stdout + built.stderr
             (folder / "built").touch()

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.compiled_sources import same_version
 from tests.faults.unguarded import ROOT
 
 
@@ -30,7 +31,7 @@ def test_nothing_unguarded_is_installed_or_packaged(command: list[str], tmp_path
     refused = subprocess.run(
         [sys.executable, "setup.py", "--quiet", *command],
         cwd=ROOT,
-        env={**os.environ, "TENURE_WITHOUT_EXPIRY_CHECK": "1", "TENURE_ONLY": "_core.fence"},
+        env={**os.environ, **same_version(), "TENURE_WITHOUT_EXPIRY_CHECK": "1", "TENURE_ONLY": "_core.fence"},
         capture_output=True,
         text=True,
         check=False,

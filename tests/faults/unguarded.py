@@ -17,6 +17,8 @@ import sys
 import sysconfig
 from pathlib import Path
 
+from tests.compiled_sources import same_version
+
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"
 HEADER = "tenure/_core/lease.hpp"
@@ -93,6 +95,7 @@ def unguarded_packages() -> Path:
             cwd=ROOT,
             env={
                 **os.environ,
+                **same_version(),
                 "TENURE_WITHOUT_EXPIRY_CHECK": "1",
                 "TENURE_ONLY": ",".join(modules),
                 "TENURE_QUICK": "1",

@@ -12,7 +12,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies, module_name
+from tests.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies, module_name, same_version
 
 BUILD = ROOT / "build" / "fuzz"
 ENGINE_SOURCE = Path(__file__).with_name("engine.cpp")
@@ -77,6 +77,7 @@ def build(compiler: Compiler) -> None:
     c_compiler = compiler.command.replace("clang++", "clang")
     environment = {
         **os.environ,
+        **same_version(),
         "TENURE_SANITIZE": "fuzz",
         "TENURE_ONLY": names,
         "CC": c_compiler,
