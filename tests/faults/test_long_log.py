@@ -23,6 +23,7 @@ def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
     assert all(one["taken"] >= 800 for one in found["samples"][-1]["members"].values())
 
 
+@pytest.mark.long
 @pytest.mark.timeout(120)
 def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path) -> None:
     """Fails when it does not, does so without a snapshot, or when the leader refuses a request meanwhile."""

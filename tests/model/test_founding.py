@@ -11,7 +11,7 @@ pytestmark = pytest.mark.timeout(600)  # the largest takes 3 s of one idle core
 BREAKS = {"all": "two groups", "echo": "two groups", "blank": "lost entry"}
 
 
-@pytest.mark.long(keep=1)
+@pytest.mark.long
 @pytest.mark.parametrize("start", BEGINNINGS)
 def test_with_every_rule_there_is_one_group_and_it_is_never_stuck(start: str) -> None:
     found = explore(start=start)

@@ -50,7 +50,7 @@ def breaks(result: Result) -> set[str]:
 # ---- the worlds and the gaps
 
 
-LARGE = {"removals-restart", "core", "removals", "clocks", "bounds"}  # together they take half of all
+LARGE = {"removals-restart", "core", "removals", "clocks", "bounds", "shrink", "replace", "grow"}  # seconds each
 
 
 @pytest.mark.parametrize(

@@ -73,6 +73,7 @@ def test_the_same_seed_is_the_same_run() -> None:
     assert another.fingerprint != one.fingerprint
 
 
+@pytest.mark.long
 def test_a_stale_read_is_found_by_the_users_model_alone() -> None:
     """Without a guard of the lease, and with the monitor silent."""
     profile = SCENARIOS["H20"].profile

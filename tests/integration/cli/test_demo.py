@@ -48,7 +48,8 @@ def test_plain_lines_for_scripts(tmp_path):
     assert (tmp_path / "kept" / "member-1.log").read_text()
 
 
-@pytest.mark.parametrize("how", [pytest.param("pause", marks=pytest.mark.long), "kill"])
+@pytest.mark.long
+@pytest.mark.parametrize("how", ["pause", "kill"])
 def test_the_fail_over_of_a_leader(how):
     done = tenure("demo", "--plain", "--seconds", "18", "--fail-leader", "--how", how, timeout=150)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -488,9 +488,9 @@ def outcome_kind(reply: object) -> str:
     return word
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.long(keep=1)
 @pytest.mark.timeout(120)
-@pytest.mark.parametrize("through", ["leader", "follower"])
+@pytest.mark.parametrize("through", ["follower", "leader"])
 def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str) -> None:
     """Counters: what was acknowledged is there, what was refused is not, what is unknown may be."""
     leader = trio.leader()

@@ -64,6 +64,7 @@ def test_a_full_store_says_so_to_python(tmp_path: Path):
         assert coordinator.kv.delete(b"0")
 
 
+@pytest.mark.long
 def test_a_value_of_the_largest_size_can_be_read_at_every_member(tmp_path: Path):
     value = os.urandom(LARGEST)
     # On a busy machine, copying the value delays heartbeats by seconds.
