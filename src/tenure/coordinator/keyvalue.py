@@ -138,7 +138,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         max_age: float | None = None,
         timeout: float | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values as of the moment of this call; see `Snapshot.items`."""
+        """Keys and values of one instant; see `Snapshot` and `Snapshot.items`."""
         then = self.snapshot(max_age=max_age, timeout=timeout)
         return then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
 

@@ -40,6 +40,9 @@ class Snapshot:
 
     It reads local memory and never waits. Use it from one thread at a time. While it is open, values that have since
     been overwritten stay in memory.
+
+    With `tenure.connect`, each read asks a member instead. It returns the newest values as long as everything that was
+    read before is unchanged, and raises `Conflict` after that.
     """
 
     def __init__(self, instant: Instant | None, age: float = 0.0) -> None:
