@@ -26,7 +26,8 @@ from . import cluster as clusters
 from .wire import Wire, encode
 
 BATCH = 500
-BATCHES = 40
+BATCHES = 40  # in a window, at least
+SNAPSHOTS = 26  # of the leader in a window with writes, at least
 WINDOWS = 30  # at most
 IN_A_ROW = 3
 ALLOWED_BYTES = 8_000  # in so many
@@ -101,8 +102,10 @@ def measure(kind: str, directory: Path) -> dict[str, object]:
             load = LOADS[kind](cluster, [near, far])
 
             def least() -> int:
+                # A fast machine makes fewer entries of the same writes, and so fewer snapshots.
+                enough = leader.core.gauges()["snapshots"] + (0 if kind == "connections" else SNAPSHOTS)
                 found = []
-                for _ in range(BATCHES):
+                while len(found) < BATCHES or leader.core.gauges()["snapshots"] < enough:
                     next(load)
                     found.append(in_use())
                 gc.collect()
