@@ -191,7 +191,8 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         write("after")
         assert not any(cluster.status(id)["failure"] for id in cluster.members)
 
-        if "EFFECT_MORE" in (former.parent / "cython" / "tenure" / "_store" / "effects.pxd").read_text():
+        declarations = (former.parent / "cython" / "tenure" / "_store").glob("*.pxd")
+        if any("EFFECT_MORE" in file.read_text() for file in declarations):
             pytest.skip("the former build knows every kind that this test writes")
         (back,) = set(cluster.members) - {cluster.leader(), 1} or {2}
         cluster.terminate(back)
