@@ -77,14 +77,13 @@ def exercise(cluster: Cluster, book: Book, load: Load) -> None:
 def behind_by_a_snapshot(cluster: Cluster, load: Load, id: int) -> int:
     """The member was away for so long that only a snapshot of the leader brings it back; how often it has had one."""
     cluster.kill(id)
-    leader = cluster.leader()
-    gone = cluster.status(leader)["last"]
+    gone = cluster.status(cluster.leader())["last"]
 
     def compacted() -> bool:
-        status = cluster.status(leader)
-        return status is not None and status["first"] > gone
+        found = [cluster.status(other) for other in cluster.members if other != id]  # either may lead later
+        return all(status is not None and status["first"] > gone + 1 for status in found)
 
-    wait_until("the log begins behind it", compacted, 40.0)
+    wait_until("no log has the entry that it needs next", compacted, 40.0)
     cluster.start(id)
     wait_until(f"member {id} has caught up", lambda: caught_up(cluster, id), 20.0)
     return int(cluster.status(id)["counters"]["snapshots_installed"])
