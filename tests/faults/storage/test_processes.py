@@ -35,9 +35,9 @@ def kill(child):
         return [int(line) for line in child.stdout.read().splitlines() if line.isdigit()]
 
 
-def recovered(folder):
+def recovered(folder, *, may_be_torn=False):
     with WriteAheadLog(folder, CLUSTER, 7, segment_bytes=1 << 16) as log:
-        assert log.torn_offset == 0
+        assert may_be_torn or log.torn_offset == 0
         found = log.recovered().get(1)
         entries = found.entries if found else []
         assert [entry.index for entry in entries] == list(range(1, len(entries) + 1))
@@ -84,7 +84,7 @@ def test_killed_at_random_moments_again_and_again(tmp_path):
         assert first == list(range(acknowledged + 1, acknowledged + 5))
         time.sleep(delay)
         acknowledged = max([*first, *kill(child)])
-        last = recovered(folder)
+        last = recovered(folder, may_be_torn=True)  # SIGKILL can end a write between two pages
         assert acknowledged <= last <= acknowledged + 1
         acknowledged = last
 
