@@ -17,7 +17,7 @@ UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the n
 
 
 def caught_up(cluster: Cluster, id: int) -> bool:
-    own, goal = cluster.status(id), cluster.status(cluster.leader())
+    goal, own = cluster.status(cluster.leader()), cluster.status(id)  # in this order: under load, the goal moves on
     return own is not None and goal is not None and own["applied"] >= goal["commit"]
 
 

@@ -56,7 +56,7 @@ def cut(cluster: Cluster, *pairs: tuple[int, int]) -> Iterator[None]:
 
 
 def caught_up(cluster: Cluster, id: int) -> bool:
-    own, goal = cluster.status(id), cluster.status(cluster.leader())
+    goal, own = cluster.status(cluster.leader()), cluster.status(id)  # in this order: under load, the goal moves on
     return own is not None and goal is not None and own["applied"] >= goal["commit"]
 
 
