@@ -9,7 +9,7 @@ Cython runs when `build_ext` does, so that metadata and source distributions cos
 A wheel carries the product: of `tenure._dev` only what `tenure.sim` needs, and nothing that only a debugger reads.
 
 Environment:
-    TENURE_JOBS=N                    compile N modules at a time (default: the cores this process may use)
+    TENURE_JOBS=N                    translate or compile N modules at a time (default: the cores this process may use)
     TENURE_ONLY=_core,_raft          build only modules whose name below `tenure.` starts with one of these
     TENURE_ONLY=for-tests            build only what a wheel leaves out, so that the tests can judge an installed one
     TENURE_SANITIZE=thread|address   instrument our modules (run under LD_PRELOAD of the sanitizer's library)
@@ -28,7 +28,9 @@ import functools
 import gc
 import hashlib
 import multiprocessing
+import multiprocessing.connection
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -48,6 +50,7 @@ from setuptools.errors import CompileError
 from setuptools.modified import newer_group
 
 if TYPE_CHECKING:
+    from multiprocessing.process import BaseProcess
     from multiprocessing.synchronize import Semaphore
 
     from Cython.Compiler.Main import CompilationOptions, Context
@@ -80,6 +83,7 @@ COMPILE = [
     "-Wno-unused-parameter",
     "-Wno-unused-function",
     "-Wno-missing-field-initializers",
+    *([] if platform.machine() == "x86_64" else ["-fsigned-char"]),  # as on x86-64, where the tests run
 ]
 # Modules that run at the start, on a change of members, after a failure or for an operator, never for each request.
 RARELY_RUN = {
@@ -134,6 +138,7 @@ CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.
 LIBRARY_CIMPORT = re.compile(r"^from ((?:libc|libcpp|posix)\.\w+) cimport", re.MULTILINE)
 INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"(tenure/[^"]+)"')
 TELL_S = 15.0
+POLL_S = 0.05  # how soon a core that has become free is used again
 
 
 def jobs() -> int:
@@ -323,12 +328,8 @@ def translate(work: list[Translation]) -> None:
     gc.disable()  # Cython allocates millions of objects, and each process ends before they matter
     work[0].run()  # the first module makes Cython load what all others need
     if len(work) > 1:
-        translate_sharing(
-            work[1:],
-            Main.Context.from_options(cython_options()),
-            set(),
-            multiprocessing.get_context("fork").Semaphore(jobs() - 1),
-        )
+        free_cores = multiprocessing.get_context("fork").Semaphore(jobs() - 1)
+        translate_sharing(work[1:], Main.Context.from_options(cython_options()), set(), free_cores)
 
 
 def translate_sharing(work: list[Translation], context: Context, known: set[str], cores: Semaphore) -> None:
@@ -336,29 +337,41 @@ def translate_sharing(work: list[Translation], context: Context, known: set[str]
 
     Most of Cython's time goes into the `.pxd` files, and a translation spoils its context for other modules. So this
     reads a file once and forks for the modules that need it. No module sees a file that it would not read itself.
-    The caller has taken one of `cores` for this process.
+
+    This process has one core. It lends that to one child at a time and sleeps meanwhile. Each further child needs one
+    of the free `cores`. No process waits for a core, so the build goes on even if one was lost with a killed process.
     """
-    try:
-        if len(work) == 1:
-            work[0].run(context)
-            return
-        known = known | read_common(work, context, known)
-    finally:
-        cores.release()
-    children = []
+    if len(work) == 1:
+        work[0].run(context)
+        return
+    known = known | read_common(work, context, known)
+    waiting = parts_of(work, known)
+    running: list[BaseProcess] = []
+    failed = False
+    while running or waiting:
+        if waiting and (not running or cores.acquire(timeout=0)):
+            arguments = (waiting.pop(0), context, known, cores)
+            running.append(multiprocessing.get_context("fork").Process(target=translate_sharing, args=arguments))
+            running[-1].start()
+            continue
+        multiprocessing.connection.wait([child.sentinel for child in running], POLL_S)
+        for child in [child for child in running if not child.is_alive()]:
+            running.remove(child)
+            failed = failed or child.exitcode != 0
+            if running:
+                cores.release()
+    if failed:
+        sys.exit(1)
+
+
+def parts_of(work: list[Translation], known: set[str]) -> list[list[Translation]]:
+    """Divide modules so that those of a part share a declaration beyond `known`, the most used one first."""
+    parts = []
     while work:
         most_used = Counter(name for module in work for name in sorted(module.cimports - known)).most_common(1)
-        part = [module for module in work if most_used[0][0] in module.cimports] if most_used else work[:1]
-        cores.acquire(timeout=60)  # a process that was killed never gives its core back
-        children.append(
-            multiprocessing.get_context("fork").Process(target=translate_sharing, args=(part, context, known, cores))
-        )
-        children[-1].start()
-        work = [module for module in work if module not in part]
-    for child in children:
-        child.join()
-    if any(child.exitcode for child in children):
-        sys.exit(1)
+        parts.append([module for module in work if most_used[0][0] in module.cimports] if most_used else work[:1])
+        work = [module for module in work if module not in parts[-1]]
+    return parts
 
 
 def read_common(work: list[Translation], context: Context, known: set[str]) -> set[str]:
@@ -387,6 +400,11 @@ class BuildExt(build_ext):
 
     def finalize_options(self) -> None:
         super().finalize_options()
+        if sys.exec_prefix != sys.base_exec_prefix:
+            # No header comes from the virtual environment, and its name would keep ccache from serving other ones.
+            self.include_dirs = [
+                folder for folder in self.include_dirs if Path(folder) != Path(sys.exec_prefix, "include")
+            ]
         if WITHOUT_EXPIRY_CHECK:
             for folder in (self.build_lib, self.build_temp):
                 if self.inplace or not Path(folder).resolve().is_relative_to(ROOT / UNGUARDED):
