@@ -1,14 +1,19 @@
-"""Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 ...`
+"""Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 client ...`
 
 From the source distribution of this checkout it builds the wheel of each interpreter, or takes one that it has built
-and that fits, installs it into an empty environment, and runs the workflow's own test commands there. What differs from
-the workflow is the machine: its C library decides on which others a wheel runs. The wheels stay in `dist/`.
+from the same sources and that fits. It installs that into an empty environment outside the checkout, and runs the
+workflow's own test commands there. Then it uses the wheel as the manual says: the microbenchmarks, and the example
+server. What differs from the workflow is the machine: its C library decides on which others a wheel runs.
+
+`client` is the wheel without compiled modules. It must reach a member of this checkout. The wheels stay in `dist/`.
 """
 
 from __future__ import annotations
 
 import argparse
+import hashlib
 import os
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -16,10 +21,24 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from tests.compiled_sources import ROOT
+from tests.compiled_sources import ROOT, same_version
+from tests.turns import one_at_a_time
+
+import tenure
 
 WORKFLOW = ROOT / ".github" / "workflows" / "wheels.yml"
-KIND = "import sys, sysconfig; print(sys.version_info >= (3, 12) and not sysconfig.get_config_var('Py_GIL_DISABLED'))"
+BUILT = ROOT / "build" / "wheels"
+KIND = """
+import sys, sysconfig
+has_stable_abi = sys.version_info >= (3, 12) and not sysconfig.get_config_var("Py_GIL_DISABLED")
+print("abi3" if has_stable_abi else sysconfig.get_config_var("SOABI"))
+"""
+CLIENT = """
+import sys, tenure
+with tenure.connect(sys.argv[1]) as store, store.lock("lock"):
+    store["copy"] = store["greeting"]
+"""
+BUILD_INPUTS = ("cython", "src/tenure", "setup.py", "pyproject.toml", "README.md")
 
 
 def settings() -> dict[str, str]:
@@ -29,59 +48,94 @@ def settings() -> dict[str, str]:
     return found
 
 
-def run(*command: str | Path, **options: object) -> None:
-    print("$", *command, flush=True)
-    subprocess.run([str(word) for word in command], check=True, **options)
+class Environment:
+    """A new virtual environment, in which commands see nothing of the checkout."""
+
+    def __init__(self, python: str, home: Path, **variables: str) -> None:
+        self.home = home
+        self.variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | variables
+        self.run(python, "-m", "venv", home / "venv")
+        self.variables["PATH"] = f"{home / 'venv' / 'bin'}:{os.environ['PATH']}"
+
+    def run(self, *command: str | Path) -> None:
+        print("$", *command, flush=True)
+        subprocess.run([str(word) for word in command], check=True, cwd=self.home, env=self.variables)
+
+    def install(self, *requirements: str | Path) -> None:
+        self.run("python", "-m", "pip", "install", "--quiet", *requirements)
 
 
 def source_distribution(folder: Path) -> Path:
     """Build it and unpack it; returns the folder with the sources."""
-    run(sys.executable, "-m", "build", "--sdist", "--outdir", folder, ROOT)
+    command = [sys.executable, "-m", "build", "--sdist", "--no-isolation", "--outdir", folder, ROOT]
+    with one_at_a_time(BUILT / "sdist.lock"):  # it is put together in the checkout
+        subprocess.run(command, check=True, env=os.environ | same_version(), stdout=subprocess.DEVNULL)
     (packed,) = folder.glob("*.tar.gz")
     with tarfile.open(packed) as archive:
         archive.extractall(folder, filter="data")
     return packed.with_name(packed.name.removesuffix(".tar.gz"))
 
 
-def judge(python: str, source: Path, folder: Path, stable: list[Path]) -> Path:
-    """Build and test the wheel for one interpreter; `stable` holds the one for the stable ABI once it was built."""
-    home = Path(tempfile.mkdtemp(dir=folder))
-    run(python, "-m", "venv", home / "venv")
-    binaries = home / "venv" / "bin"
-    has_stable_abi = subprocess.run([python, "-c", KIND], check=True, capture_output=True, text=True).stdout == "True\n"
-    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | {
-        "PATH": f"{binaries}:{os.environ['PATH']}",
-        "TENURE_ABI3": str(int(has_stable_abi)),
-    }
-    if has_stable_abi and stable:
-        (wheel,) = stable
-    else:
-        run(binaries / "python", "-m", "pip", "wheel", "--no-deps", "--wheel-dir", home, source, env=environment)
-        (wheel,) = home.glob("*.whl")
-        if has_stable_abi:
-            stable.append(wheel)
-    said = settings()
-    run("sh", "-c", said["CIBW_BEFORE_TEST"].replace("{package}", str(source)), env=environment)
-    extras = said["CIBW_TEST_EXTRAS"]
-    run(binaries / "python", "-m", "pip", "install", f"{wheel}[{extras}]", env=environment)
-    run(binaries / "python", "-m", "pip", "install", *said["CIBW_TEST_REQUIRES"].split(), env=environment)
-    run("sh", "-c", said["CIBW_TEST_COMMAND"].replace("{package}", str(source)), env=environment, cwd=home)
+def digest_of(source: Path) -> str:
+    digest = hashlib.sha256()
+    for top in (source / name for name in BUILD_INPUTS):
+        for path in filter(Path.is_file, sorted([top, *top.rglob("*")])):
+            digest.update(bytes(path.relative_to(source)) + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()[:16]
+
+
+def wheel_for(kind: str, source: Path, place: Environment) -> Path:
+    """Build the wheel with the environment's pip, unless these sources have one of this kind."""
+    folder = BUILT / f"{kind}-{digest_of(source)}"
+    with one_at_a_time(BUILT / f"{kind}.lock"):
+        if not list(folder.glob("*.whl")):
+            copy = shutil.copytree(source, place.home / "building")  # the tests must find nothing that a build leaves
+            place.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
+def judge(python: str, source: Path, home: Path) -> Path:
+    """Build and test the wheel for one interpreter."""
+    kind = subprocess.check_output([python, "-c", KIND], text=True).strip()
+    place = Environment(python, home, TENURE_ABI3=str(int(kind == "abi3")))
+    wheel, said = wheel_for(kind, source, place), settings()
+    place.run("sh", "-c", said["CIBW_BEFORE_TEST"].replace("{package}", str(source)))
+    place.install(f"{wheel}[{said['CIBW_TEST_EXTRAS']}]", *said["CIBW_TEST_REQUIRES"].split())
+    place.run("sh", "-c", said["CIBW_TEST_COMMAND"].replace("{package}", str(source)))
+    place.install(f"{wheel}[bench]")
+    place.run("python", "-m", "pytest", source / "benchmarks" / "test_cluster.py", "-q", "--benchmark-json=reads.json")
+    place.run("python", "-m", "pytest", source / "tests" / "integration" / "capi", "-q", "-k", "not wheel")
+    return wheel
+
+
+def judge_client(source: Path, home: Path) -> Path:
+    """Build the wheel without compiled modules, and use it beside a member of this checkout."""
+    place = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
+    wheel = wheel_for("client", source, place)
+    assert wheel.name.endswith("-py3-none-any.whl"), wheel
+    place.install(wheel)
+    with tenure.open(home / "data", redis="127.0.0.1:0") as member:
+        member["greeting"] = b"hello"
+        place.run("python", "-W", "error", "-c", CLIENT, member.engine.redis_address)
+        assert member["copy"] == b"hello"
     return wheel
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("python", nargs="+", help="an interpreter: a name on PATH, or a path")
-    arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        source = source_distribution(folder)
-        stable: list[Path] = []
-        for python in arguments.python:
-            wheel = judge(python, source, folder, stable)
-            (ROOT / "dist").mkdir(exist_ok=True)
-            (ROOT / "dist" / wheel.name).write_bytes(wheel.read_bytes())
-            print(f"{python}: {wheel.name}, {wheel.stat().st_size / 1e6:.1f} MB: good", flush=True)
+    parser.add_argument("python", nargs="+", help="an interpreter, by its name on PATH or its path; or `client`")
+    interpreters = parser.parse_args().python
+    for folder in (BUILT, ROOT / "dist"):
+        folder.mkdir(parents=True, exist_ok=True)
+    for python in interpreters:
+        with tempfile.TemporaryDirectory(prefix="tenure-wheel-") as name:
+            home = Path(name)
+            source = source_distribution(home)
+            program = python if python == "client" else Path(shutil.which(python) or python).absolute()
+            wheel = judge_client(source, home) if python == "client" else judge(str(program), source, home)
+        shutil.copy(wheel, ROOT / "dist")
+        print(f"{python}: {wheel.name}, {wheel.stat().st_size / 1e6:.1f} MB: good", flush=True)
 
 
 if __name__ == "__main__":

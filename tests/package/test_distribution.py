@@ -6,7 +6,6 @@ import re
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tarfile
 import zipfile
 from importlib import metadata
@@ -144,71 +143,6 @@ def test_the_installed_wheel_runs_the_demo(installed_command, tmp_path):
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "stale=0" in [line for line in done.stdout.splitlines() if line.startswith("t=")][-1].split()
-
-
-# The interpreters for which one wheel of the stable ABI is built, in the order in which they are looked for.
-WITH_STABLE_ABI = ("3.13", "3.12", "3.14", "3.15")
-CAN_BUILD = """
-import pathlib, sys, sysconfig
-header = pathlib.Path(sysconfig.get_path("include")) / "Python.h"
-sys.exit(sys.version_info < (3, 12) or bool(sysconfig.get_config_var("Py_GIL_DISABLED")) or not header.exists())
-"""
-
-
-def interpreters_with_the_stable_abi():
-    """Those of this machine that have their headers: this one, those on PATH, and pyenv's, which PATH may hide."""
-    yield sys.executable
-    for version in WITH_STABLE_ABI:
-        if (found := shutil.which(f"python{version}")) is not None:
-            yield found
-        yield from sorted(
-            Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")).glob(f"versions/{version}.*/bin/python")
-        )
-
-
-@pytest.fixture
-def python_with_the_stable_abi():
-    for python in interpreters_with_the_stable_abi():
-        if subprocess.run([python, "-c", CAN_BUILD], capture_output=True, check=False).returncode == 0:
-            return python
-    return pytest.skip("no CPython from 3.12 on with its headers")
-
-
-USE = """
-import sys, tenure
-from tenure._core import fence
-assert fence.__file__.endswith(".abi3.so"), fence.__file__
-with tenure.open("data") as store:
-    store["greeting"] = b"hello"
-    print(store["greeting"].decode(), *sys.version_info[:2])
-"""
-
-
-@pytest.mark.skipif("TENURE_TESTS_STABLE_ABI" not in os.environ, reason="compiles the product again: make stable-abi")
-@pytest.mark.timeout(900)
-def test_the_wheel_for_the_stable_abi_serves_in_an_empty_environment(
-    distributions, python_with_the_stable_abi, tmp_path
-):
-    with tarfile.open(distributions[0]) as archive:
-        archive.extractall(tmp_path, filter="data")
-    (source,) = tmp_path.glob("tenure-*")
-    # Cython and setuptools are lent by this environment: both are Python where their compiled parts do not fit.
-    lent = {**os.environ, "PYTHONPATH": sysconfig.get_path("purelib"), "TENURE_ABI3": "1", "TENURE_QUICK": "1"}
-    built = subprocess.run(
-        [python_with_the_stable_abi, "setup.py", "--quiet", "bdist_wheel", "--dist-dir", str(tmp_path)],
-        cwd=source, env=lent, check=False, capture_output=True, text=True,
-    )  # fmt: skip
-    assert built.returncode == 0, built.stderr
-    (wheel,) = tmp_path.glob("*-cp312-abi3-linux_*.whl")
-    python = tmp_path / "venv" / "bin" / "python"
-    alone = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    subprocess.run([python_with_the_stable_abi, "-m", "venv", str(tmp_path / "venv")], check=True, env=alone)
-    subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-index", str(wheel)], check=True, env=alone)
-    used = subprocess.run(
-        [python, "-I", "-W", "error", "-c", USE], cwd=tmp_path, env=alone, check=False, capture_output=True, text=True
-    )
-    assert used.returncode == 0, used.stderr
-    assert used.stdout.startswith("hello 3 ")
 
 
 ELSEWHERE = """

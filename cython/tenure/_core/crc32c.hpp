@@ -6,8 +6,8 @@
 #include <cstdint>
 #include <cstring>
 
-#if defined(__ARM_FEATURE_CRC32)
-#include <arm_acle.h>
+#if defined(__aarch64__)
+#include <sys/auxv.h>
 #endif
 
 namespace tenure {
@@ -59,21 +59,27 @@ __attribute__((target("sse4.2"))) inline uint32_t crc32c_instruction(uint32_t se
 
 inline bool crc32c_has_instruction() noexcept { return __builtin_cpu_supports("sse4.2") != 0; }
 
-#elif defined(__ARM_FEATURE_CRC32)
+#elif defined(__aarch64__) && !defined(__AARCH64EB__)
 
+// The instruction is optional in ARMv8.0, which wheels are built for. g++ and clang enable their intrinsics for one
+// function in different ways, but accept the same assembly.
 inline uint32_t crc32c_instruction(uint32_t seed, const void* data, size_t size) noexcept {
     const unsigned char* at = static_cast<const unsigned char*>(data);
     uint32_t crc = ~seed;
     for (; size >= 8; at += 8, size -= 8) {
         uint64_t word;
         std::memcpy(&word, at, 8);
-        crc = __crc32cd(crc, word);
+        __asm__(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1" : "+r"(crc) : "r"(word));
     }
-    for (; size != 0; at++, size--) crc = __crc32cb(crc, *at);
+    for (; size != 0; at++, size--) __asm__(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1" : "+r"(crc) : "r"(*at));
     return ~crc;
 }
 
-inline bool crc32c_has_instruction() noexcept { return true; }
+inline bool crc32c_has_instruction() noexcept {
+    constexpr unsigned long HAS_CRC32 = 1 << 7;  // HWCAP_CRC32, which is in a header of the kernel
+    static const bool found = (getauxval(AT_HWCAP) & HAS_CRC32) != 0;
+    return found;
+}
 
 #else
 

@@ -8,7 +8,7 @@ concern database 0: the first release had no other.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
@@ -166,7 +166,7 @@ cdef class EarlierMachine(NativeMachine):
             raise MemoryError("no memory for a store")
         try:
             for piece in pieces:
-                code = self.machine.load_feed(load, PyBytes_AS_STRING(<bytes?>piece), PyBytes_GET_SIZE(piece))
+                code = self.machine.load_feed(load, <bytes?>piece, len(piece))
                 if code != MACHINE_OK:
                     break
             if code == MACHINE_OK:

@@ -1,0 +1,101 @@
+"""What the workflow builds for, and this machine does not: the stable ABI, and aarch64.
+
+The C++ that Cython generates is the same for all of them. So a compiler can check the in-place build's files against
+other headers, or for another processor, without generating code. `python -m tests.wheels` builds the real wheels.
+"""
+
+from __future__ import annotations
+
+import os
+import runpy
+import shutil
+import subprocess
+import sys
+import sysconfig
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from compiled_sources import ROOT, SOURCES, compiled_modules
+from generated_cpp import GENERATED
+
+pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(900)]
+
+CROSS_COMPILER, EMULATOR = "aarch64-linux-gnu-g++", "qemu-aarch64"
+# The headers of 3.11 offer less than those of 3.12, so what passes with them passes with the wheel's.
+STABLE_ABI = "-DPy_LIMITED_API=0x{:02X}{:02X}0000".format(*min(sys.version_info[:2], (3, 12)))
+needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="it has no stable ABI")
+
+
+def require(*programs):
+    if missing := [program for program in programs if not shutil.which(program)]:
+        assert os.environ.get("CI") != "true", f".ci/run must install {missing}"
+        pytest.skip(f"needs {' and '.join(missing)}: apt-get install g++-aarch64-linux-gnu qemu-user")
+
+
+def complaints(compiler, flags, sources, folder):
+    """What the compiler reports for these files, with the flags of the build."""
+    build = runpy.run_path(str(ROOT / "setup.py"))
+    includes = [SOURCES, ROOT / build["PROOF_SOURCES"], sysconfig.get_path("include")]
+    command = [compiler, *build["COMPILE"], "-O0", *flags, *(f"-I{one}" for one in includes)]
+    header = shutil.copy(SOURCES / build["PRECOMPILED"], folder)
+    subprocess.run([*command, "-x", "c++-header", header], check=True)
+
+    def check(source):
+        proof = ["-DTENURE_PROOF=1"] if "/_dev/proof/" in str(source) else []
+        arguments = [*command, *proof, "-include", header, "-fsyntax-only", source]
+        done = subprocess.run(arguments, capture_output=True, text=True, check=False)
+        return done.stderr if done.returncode else ""
+
+    with ThreadPoolExecutor(build["jobs"]()) as pool:
+        return "".join(pool.map(check, sources))
+
+
+def every_module():
+    """The generated file of each module, and none that an earlier build has left."""
+    roots = (GENERATED / "cython", GENERATED / "build" / "cython" / "proof")
+    found = [
+        path
+        for name in compiled_modules()
+        for root in roots
+        if (path := root.joinpath(*name.split(".")).with_suffix(".cpp")).exists()
+    ]
+    assert len(found) == len(compiled_modules()), "build in place first"
+    return found
+
+
+@needs_the_gil
+@pytest.mark.long
+@pytest.mark.every_share
+def test_every_module_compiles_for_the_stable_abi(tmp_path):
+    assert complaints("g++", [STABLE_ABI], every_module(), tmp_path) == ""
+
+
+@needs_the_gil
+def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
+    source = tmp_path / "planted.cpp"
+    source.write_text("Py_ssize_t size_of(PyObject* bytes) { return PyBytes_GET_SIZE(bytes); }\n")
+    assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source], tmp_path)
+
+
+@pytest.mark.long
+def test_every_module_compiles_for_aarch64(tmp_path):
+    """With this machine's pyconfig.h: both processors have 64 bits and the same byte order."""
+    require(CROSS_COMPILER)
+    flags = ["-fsigned-char"]
+    version = f"python{sysconfig.get_config_var('LDVERSION')}"
+    if (debians := Path("/usr/include", sysconfig.get_config_var("MULTIARCH") or "none", version)).exists():
+        (tmp_path / "aarch64-linux-gnu").mkdir()
+        (tmp_path / "aarch64-linux-gnu" / version).symlink_to(debians)
+        flags.append(f"-I{tmp_path}")
+    assert complaints(CROSS_COMPILER, flags, every_module(), tmp_path) == ""
+
+
+def test_aarch64_uses_the_crc_instruction_where_the_processor_has_it(tmp_path):
+    require(CROSS_COMPILER, EMULATOR)
+    program, source = tmp_path / "check", Path(__file__).with_name("crc32c_check.cpp")
+    flags = ["-std=c++17", "-O2", "-march=armv8-a", "-static", "-Wall", "-Werror", "-Wl,--wrap=getauxval"]
+    subprocess.run([CROSS_COMPILER, *flags, f"-I{SOURCES}", source, "-o", program], check=True)
+    assert subprocess.check_output([EMULATOR, program], text=True) == "instruction\n"
+    assert subprocess.check_output([EMULATOR, program, "hidden"], text=True) == "table\n"
