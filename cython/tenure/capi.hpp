@@ -1,10 +1,11 @@
-// The C interface of tenure, for other compiled servers: a table of functions behind the capsule
+// The C interface of tenure, for other compiled servers in C or C++: a table of functions behind the capsule
 // "tenure._core.capsule.api". No library is linked: import tenure, fetch the table once, keep it until the process exits.
+// docs/c-interface.md is its manual.
 //
 // Rules. `tenure_import` and `tenure_fence_from_object` need the GIL (or an attached thread); everything else needs
-// neither the GIL nor a Python thread, never blocks, and may be called from any thread. A fence handle is
-// reference-counted: what was taken from an object or retained is released once. It may outlive the object and the
-// engine; then it reports no lease.
+// neither the GIL nor a Python thread, and may be called from any thread. Reads never block. A handle is
+// reference-counted: what was taken from an object or retained is released once. It may outlive the store and the
+// engine, and survives a fork; then it answers TENURE_ASK.
 //
 // Versions. `version` changes when a function changes its meaning; functions are only ever added at the end, and
 // `size_bytes` tells how far the table of the installed tenure reaches.
@@ -17,6 +18,9 @@
 #define TENURE_CAPI_NAME "tenure._core.capsule.api"
 #define TENURE_CAPI_VERSION 1u
 
+#define TENURE_ASK (-1)      // memory cannot answer now: call `store.get` with the GIL
+#define TENURE_MISSING (-2)  // the key has no value
+
 typedef struct tenure_fence tenure_fence;  // opaque
 
 typedef struct tenure_capi {
@@ -28,6 +32,9 @@ typedef struct tenure_capi {
     int64_t (*fence_try_lease_read)(tenure_fence* handle);  // the applied index; -1 without a valid lease: ask a quorum
     int64_t (*fence_applied_index)(tenure_fence* handle);  // the applied index, with no promise that it is recent
     int64_t (*fence_lease_remaining_ns)(tenure_fence* handle);  // how long the lease remains valid; 0 without one
+    // copies a value into the buffer if it fits; returns its size, TENURE_MISSING or TENURE_ASK
+    int64_t (*fence_try_get)(tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer,
+                             size_t capacity);
 } tenure_capi;
 
 // The table, once tenure_import succeeded in this translation unit.
@@ -62,4 +69,8 @@ static inline int64_t tenure_fence_try_lease_read(tenure_fence* handle) {
 static inline int64_t tenure_fence_applied_index(tenure_fence* handle) { return tenure_api->fence_applied_index(handle); }
 static inline int64_t tenure_fence_lease_remaining_ns(tenure_fence* handle) {
     return tenure_api->fence_lease_remaining_ns(handle);
+}
+static inline int64_t tenure_fence_try_get(tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns,
+                                           char* buffer, size_t capacity) {
+    return tenure_api->fence_try_get(handle, key, key_size, max_age_ns, buffer, capacity);
 }

@@ -6,10 +6,10 @@ It is filled at import and constant afterwards, so any thread may use it until t
 from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._core.applied_index cimport applied_load
-from tenure._core.clock cimport clock_now_ns
-from tenure._core.fence cimport Fence, FenceHandle, fence, fence_release, fence_retain
-from tenure._core.lease cimport lease_expiry_ns
+from tenure._core.fence cimport Fence
+from tenure._core.read_source cimport (
+    Handle, ReadHandle, ReadSource, applied_index, lease_remaining_ns, release, retain, try_get, try_lease_read,
+)
 
 
 cdef extern from "tenure/capi.hpp":
@@ -20,48 +20,67 @@ cdef extern from "tenure/capi.hpp":
     ctypedef struct tenure_capi:
         uint32_t version
         uint32_t size_bytes
-        tenure_fence* (*fence_from_object)(object fence) except NULL
+        tenure_fence* (*fence_from_object)(object source) except NULL
         tenure_fence* (*fence_retain)(tenure_fence* handle) noexcept nogil
         void (*fence_release)(tenure_fence* handle) noexcept nogil
         int64_t (*fence_try_lease_read)(tenure_fence* handle) noexcept nogil
         int64_t (*fence_applied_index)(tenure_fence* handle) noexcept nogil
         int64_t (*fence_lease_remaining_ns)(tenure_fence* handle) noexcept nogil
+        int64_t (*fence_try_get)(
+            tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+        ) noexcept nogil
 
 
-cdef tenure_fence* from_object(object source) except NULL:
-    return <tenure_fence*> fence_retain((<Fence?> source).handle)
+cdef ReadHandle handle_of(object source):
+    """Stores, engines and coordinators are above this layer, so they hand out their handles themselves."""
+    if isinstance(source, Fence):
+        return ReadHandle(ReadSource(source))
+    if not hasattr(type(source), "_read_handle"):
+        raise TypeError(
+            f"tenure_fence_from_object takes a store, an engine or a coordinator of one group, not {type(source).__name__}")
+    return source._read_handle()
 
 
-cdef tenure_fence* retain(tenure_fence* handle) noexcept nogil:
-    return <tenure_fence*> fence_retain(<FenceHandle*> handle)
+cdef tenure_fence* fence_from_object(object source) except NULL:
+    cdef ReadHandle owner = handle_of(source)
+    return <tenure_fence*>retain(owner.handle)
 
 
-cdef void release(tenure_fence* handle) noexcept nogil:
-    fence_release(<FenceHandle*> handle)
+cdef tenure_fence* fence_retain(tenure_fence* handle) noexcept nogil:
+    return <tenure_fence*>retain(<Handle*>handle)
 
 
-cdef int64_t try_lease_read(tenure_fence* handle) noexcept nogil:
-    return fence((<FenceHandle*> handle).lease, (<FenceHandle*> handle).applied)
+cdef void fence_release(tenure_fence* handle) noexcept nogil:
+    release(<Handle*>handle)
 
 
-cdef int64_t applied_index(tenure_fence* handle) noexcept nogil:
-    return applied_load((<FenceHandle*> handle).applied)
+cdef int64_t fence_try_lease_read(tenure_fence* handle) noexcept nogil:
+    return try_lease_read(<Handle*>handle)
 
 
-cdef int64_t lease_remaining_ns(tenure_fence* handle) noexcept nogil:
-    cdef int64_t now_ns = clock_now_ns()
-    cdef int64_t expiry_ns = lease_expiry_ns((<FenceHandle*> handle).lease)
-    return expiry_ns - now_ns if 0 < now_ns < expiry_ns else 0
+cdef int64_t fence_applied_index(tenure_fence* handle) noexcept nogil:
+    return applied_index(<Handle*>handle)
+
+
+cdef int64_t fence_lease_remaining_ns(tenure_fence* handle) noexcept nogil:
+    return lease_remaining_ns(<Handle*>handle)
+
+
+cdef int64_t fence_try_get(
+        tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+) noexcept nogil:
+    return try_get(<Handle*>handle, key, key_size, max_age_ns, buffer, capacity)
 
 
 cdef tenure_capi table
 table.version = TENURE_CAPI_VERSION
 table.size_bytes = sizeof(tenure_capi)
-table.fence_from_object = from_object
-table.fence_retain = retain
-table.fence_release = release
-table.fence_try_lease_read = try_lease_read
-table.fence_applied_index = applied_index
-table.fence_lease_remaining_ns = lease_remaining_ns
+table.fence_from_object = fence_from_object
+table.fence_retain = fence_retain
+table.fence_release = fence_release
+table.fence_try_lease_read = fence_try_lease_read
+table.fence_applied_index = fence_applied_index
+table.fence_lease_remaining_ns = fence_lease_remaining_ns
+table.fence_try_get = fence_try_get
 
 api = PyCapsule_New(&table, TENURE_CAPI_NAME, NULL)

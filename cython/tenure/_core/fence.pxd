@@ -35,6 +35,7 @@ cdef class FencedRead:
 cdef class ClosableFence:
     cdef Fence fence
     cdef atomic[bint] closed
+    cdef readonly object read_handle                      # the same user's `ReadHandle`, or None; set once
 
 
 cdef inline bint covers(ClosableFence closable) noexcept:

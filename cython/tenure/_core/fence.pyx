@@ -69,10 +69,13 @@ def _set_clock_source(int clock_id) -> None:
 cdef class ClosableFence:
     """A fence that one user can close for itself, while the member and its other users continue."""
 
-    def __cinit__(self, Fence fence not None):
+    def __cinit__(self, Fence fence not None, read_handle=None):
         self.fence = fence
+        self.read_handle = read_handle
         self.closed.store(False, memory_order_relaxed)        # relaxed: not shared yet
 
     def close(self):
         """Close the fence permanently. May be called repeatedly."""
         self.closed.store(True, memory_order_relaxed)         # relaxed: see `covers`
+        if self.read_handle is not None:
+            self.read_handle.close()

@@ -18,15 +18,15 @@ A read with `max_age` needs no lease if the state is recent enough (rule 12). Th
 """
 
 cimport cython
-from libc.math cimport INFINITY
-from libc.stdint cimport int64_t
-from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.clock cimport clock_now_ns
 from tenure._core.fence cimport ClosableFence, covers
+from tenure._core.read_source cimport ReadHandle, ReadSource
+from tenure._store.age cimport age_s, at_most_s
 from tenure._store.attached cimport Reader, reader_fence
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
+from tenure._store.native_reads cimport point_at_reader
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
 
@@ -41,23 +41,15 @@ cdef bint is_usual(object timeout) noexcept:
     return timeout is None or type(timeout) is float or type(timeout) is int
 
 
-cdef inline double at_most_s(View view, int64_t measured_ns) noexcept:
-    """The longest real time that a clock may have measured as `measured_ns`."""
-    return measured_ns * 1e-9 / view.shared.slowest_rate.load(memory_order_relaxed)     # relaxed: ordered by `fresh_ns`
-
-
-cdef inline double age_of(View view) noexcept:
-    """How many seconds a state that is pinned after this call can be behind the group; infinite if that is unknown."""
-    cdef int64_t fresh_ns = view.shared.fresh_ns.load(memory_order_acquire)     # acquire: the state was published before
-    cdef int64_t now_ns = clock_now_ns()
-    return at_most_s(view, now_ns - fresh_ns) if 0 < fresh_ns <= now_ns else INFINITY
-
-
 @cython.final
 cdef class ReaderCell:
     """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
     cdef Reader current
+    cdef ReadSource source          # shows `current` to the C interface
     cdef object __weakref__
+
+    def __cinit__(self):
+        self.source = ReadSource()
 
     cdef inline Reader load(self):
         with cython.critical_section(self):
@@ -70,6 +62,7 @@ cdef class ReaderCell:
     @reader.setter
     def reader(self, Reader reader):
         with cython.critical_section(self):
+            point_at_reader(self.source, reader)
             self.current, reader = reader, self.current     # the former one is unmapped outside the lock
 
 
@@ -123,7 +116,7 @@ cdef class LeaseReads:
                 return None
             limit_s = max_age
             view = self.open_view()
-            if view is None or age_of(view) < limit_s:
+            if view is None or age_s(view.shared) < limit_s:
                 return view
             if not limit_s >= 0:    # negative or NaN
                 return None
@@ -158,20 +151,26 @@ cdef class LeaseReads:
                 return UNDECIDED
         return view_get_many(view, 0, wanted, False)
 
+    def _read_handle(self):
+        """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
+        if self.fence is not None and self.fence.read_handle is not None:
+            return self.fence.read_handle
+        return ReadHandle(ReadSource() if self.cell is None else self.cell.source)
+
     def _hold_now(self, double max_age):
         """The newest state and its age, if that is below `max_age`."""
         cdef View view = self.open_view()
         cdef double age
         if view is None:
             return UNDECIDED
-        age = age_of(view)
+        age = age_s(view.shared)
         if not age < max_age:
             return UNDECIDED
         if self.fenced_view(None) is view:
             age = 0
         state = Snapshot(view)
         # A state that still shows an expired key is at least as old as that expiry.
-        age = max(age, at_most_s(view, state.overdue_ms() * 1000000))
+        age = max(age, at_most_s(view.shared, state.overdue_ms() * 1000000))
         return (state, age) if age < max_age else UNDECIDED
 
     def _left_ms_now(self, key, timeout):

@@ -138,6 +138,7 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
 # Pins the newest version in a free slot and returns its number. Load `published` afterwards, with seq_cst.
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
+cdef int32_t slots_try_take(Slots* slots, const Shared* shared) noexcept nogil      # -1 instead of waiting for a slot
 cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil   # NO_VERSION or REVOKED if nothing is pinned
 # Pins and returns the published state. It stays readable until versions_unpin is called with `slot`.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil

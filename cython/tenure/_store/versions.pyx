@@ -428,10 +428,10 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     return True
 
 
-cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
-    cdef uint32_t number = reader_hint(), used, tries = 0
+cdef inline int32_t take_free_slot(Slots* slots, const Shared* shared) noexcept nogil:
+    cdef uint32_t number = reader_hint(), used, _tried
     cdef uint64_t pinned
-    while True:
+    for _tried in range(<uint32_t>READERS):
         # relaxed: a guess that the swap verifies
         pinned = slots.readers[number].version.load(memory_order_relaxed)
         if pinned == NO_VERSION:
@@ -444,9 +444,20 @@ cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
                     pinned, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
                 return <int32_t>number
         number = (number + 1) % READERS
-        tries += 1
-        if tries % READERS == 0:
-            let_others_run()
+    return -1
+
+
+cdef int32_t slots_try_take(Slots* slots, const Shared* shared) noexcept nogil:
+    return take_free_slot(slots, shared)
+
+
+cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
+    cdef int32_t number
+    while True:
+        number = take_free_slot(slots, shared)
+        if number >= 0:
+            return number
+        let_others_run()
 
 
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil:

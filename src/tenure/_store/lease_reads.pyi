@@ -4,6 +4,7 @@ from typing import Literal, TypeVar, final, overload
 from typing_extensions import disjoint_base
 
 from tenure._core.fence import ClosableFence
+from tenure._core.read_source import ReadHandle
 from tenure._store.attached import Reader
 from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer
@@ -31,5 +32,6 @@ class LeaseReads:
     def _get_many_now(
         self, keys: Iterable[bytes | str], timeout: float | None, max_age: float | None
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
+    def _read_handle(self) -> ReadHandle: ...
     def _hold_now(self, max_age: float) -> tuple[Snapshot, float] | Literal[Answer.UNDECIDED]: ...
     def _left_ms_now(self, key: bytes | str, timeout: float | None) -> int | Literal[Answer.UNDECIDED] | None: ...

@@ -20,6 +20,7 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
+from tenure._core.read_source import ReadHandle, ReadSource
 from tenure.coordinator.dispatcher import awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State
 from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
@@ -77,11 +78,12 @@ class Coordinator:
         self.fence: ClosableFence | None = None
         duration_ns = engine.lease_duration_ns if isinstance(engine, LeaseProvider) else 0
         compiled = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
+        self._handle = read_handle_of(engine, compiled)
         if duration_ns > 0 and isinstance(engine, LeaseReader):
             self.lease_read = engine.lease_read
             self.try_lease_read = engine.try_lease_read
             if isinstance(compiled, Fence):  # an engine that wraps another must see each read
-                self.fence = ClosableFence(compiled)
+                self.fence = ClosableFence(compiled, self._handle)
         elif duration_ns > 0 and isinstance(engine, LeaseProvider):
             self._own = OwnLease(engine, engine)
             self.lease_read = self._read_by_own_lease
@@ -90,7 +92,7 @@ class Coordinator:
             self.lease_read = self._read_by_quorum
             self.try_lease_read = no_lease
             if isinstance(compiled, Fence):  # this fence never holds, but compiled reads with `max_age` need no lease
-                self.fence = ClosableFence(Fence(Lease(), AppliedIndex()))
+                self.fence = ClosableFence(Fence(Lease(), AppliedIndex()), self._handle)
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -147,6 +149,10 @@ class Coordinator:
         """
         self.check()
         return self.engine.linearizable_read(timeout=timeout)
+
+    def _read_handle(self) -> ReadHandle:
+        """The handle for `tenure_fence_from_object`. It is closed with the fence."""
+        return self._handle
 
     def _read_by_own_lease(self, timeout: float | None = None) -> int:
         index = self.try_lease_read()
@@ -223,6 +229,12 @@ def takes_deduplicated(engine: Engine) -> bool:
     except TypeError:
         return False
     return True
+
+
+def read_handle_of(engine: Engine, fence: object) -> ReadHandle:
+    """A new handle of the C interface. It always asks unless the engine's fence is compiled."""
+    make = getattr(engine, "_read_handle", None) if isinstance(fence, Fence) else None
+    return ReadHandle(ReadSource()) if make is None else make()
 
 
 def no_lease() -> None:

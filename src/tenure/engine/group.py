@@ -21,7 +21,9 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, cast
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import FencedRead
 from tenure._core.lease import Lease
+from tenure._core.read_source import ReadHandle
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
+from tenure._store.native_reads import member_source
 from tenure.engine.membership import membership_of
 from tenure.engine.outcome import OK, Call, Code, failure_name, is_transient
 from tenure.engine.protocol import Membership, Notice, ProposalResult, State, Status
@@ -99,6 +101,12 @@ class GroupEngine:
         self._first_attempt_ns = round(min(config.election_timeout_s, config.call_timeout_s) * 1e9)
         self.try_lease_read = core.fence.try_lease_read
         self.lease_read = FencedRead(core.fence, without_owning(self.linearizable_read)).lease_read
+        self._read_source = member_source(core.fence, state_machine)
+        lifecycle.at_end(self._read_source.close)
+
+    def _read_handle(self) -> ReadHandle:
+        """A new handle for `tenure_fence_from_object`."""
+        return ReadHandle(self._read_source)
 
     @cached_property
     def aio(self) -> AsyncEngine:

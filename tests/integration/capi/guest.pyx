@@ -1,14 +1,47 @@
 # distutils: language = c++
-"""A third-party compiled server: it takes a fence from a Python object and checks it without the GIL."""
+"""A third-party compiled server: it takes a handle from a Python object and reads through it without the GIL."""
 
 from libc.stdint cimport int64_t
+from libc.stdlib cimport free, malloc
+from libcpp.atomic cimport atomic
 cimport tenure.capi as capi
+
+
+cdef extern from *:
+    """
+    #include <linux/filter.h>
+    #include <linux/seccomp.h>
+    #include <signal.h>
+    #include <sys/prctl.h>
+    #include <sys/syscall.h>
+    #include <unistd.h>
+
+    // From now on, any system call of this thread but exit_group kills the process.
+    static bool forbid_system_calls() {
+        sock_filter rules[] = {
+            BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+            BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_exit_group, 0, 1),
+            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
+        };
+        sock_fprog program = {4, rules};
+        return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
+    }
+    static void exit_now(int status) { syscall(SYS_exit_group, status); }
+    static int fork_without_handlers() { return syscall(SYS_clone, SIGCHLD, 0, 0, 0, 0); }
+    """
+    bint forbid_system_calls() noexcept nogil
+    void exit_now(int status) noexcept nogil
+    int fork_without_handlers() noexcept nogil
+
+ASK, MISSING = capi.TENURE_ASK, capi.TENURE_MISSING
 
 capi.tenure_import()
 
 
 cdef class Reader:
     cdef capi.tenure_fence* handle
+    cdef atomic[bint] stopped
 
     def __cinit__(self, fence):
         self.handle = capi.tenure_fence_from_object(fence)
@@ -44,3 +77,74 @@ cdef class Reader:
         with nogil:
             for _i in range(count):
                 capi.tenure_fence_release(capi.tenure_fence_retain(self.handle))
+
+    def get(self, bytes key, double max_age=0):
+        """The value, ASK or MISSING. It learns the size first, as a server with a small buffer would."""
+        size = self.get_into(key, bytearray(), max_age)
+        if size < 0:
+            return size
+        value = bytearray(size)
+        size = self.get_into(key, value, max_age)
+        return size if size < 0 else bytes(value[:size])
+
+    def get_into(self, bytes key, bytearray buffer, double max_age=0) -> int:
+        cdef const char* name = key
+        cdef char* into = buffer
+        cdef size_t name_size = len(key), capacity = len(buffer)
+        cdef int64_t size
+        with nogil:
+            size = capi.tenure_fence_try_get(self.handle, name, name_size, <int64_t>(max_age * 1e9), into, capacity)
+        return size
+
+    def read_counter(self, size_t capacity, double max_age=0):
+        """Read the key `counter` until `stop`, without the GIL. Its values repeat one number of eight bytes, which grows.
+
+        Returns how many reads were answered, and how many of those were torn or went back in time.
+        """
+        cdef int64_t* value = <int64_t*>malloc(capacity)
+        cdef int64_t size, i, newest = 0, answered = 0, wrong = 0
+        with nogil:
+            while not self.stopped.load():
+                size = capi.tenure_fence_try_get(self.handle, "counter", 7, <int64_t>(max_age * 1e9), <char*>value, capacity)
+                if size == capi.TENURE_ASK:
+                    continue
+                answered += 1
+                if size < 8 or <size_t>size > capacity or value[0] < newest:
+                    wrong += 1
+                    continue
+                newest = value[0]
+                for i in range(size // 8):
+                    if value[i] != newest:
+                        wrong += 1
+                        break
+            free(value)
+        return answered, wrong
+
+    def stop(self):
+        self.stopped.store(True)
+
+    def exit_after_reads_without_system_calls(self, bytes key, double max_age):
+        """Ends the process: 0 if a read found the value, 1 if none did, 2 if system calls cannot be forbidden."""
+        cdef const char* name = key
+        cdef size_t name_size = len(key)
+        cdef char value[64]
+        cdef int _i, found = 0
+        with nogil:
+            capi.tenure_fence_try_get(self.handle, name, name_size, 0, value, 64)       # the thread's first read
+            if not forbid_system_calls():
+                exit_now(2)
+            for _i in range(100000):
+                found += capi.tenure_fence_try_get(self.handle, name, name_size, <int64_t>(max_age * 1e9), value, 64) > 0
+            exit_now(0 if found else 1)
+
+    def start_child_without_handlers(self, bytes key) -> int:
+        """Fork as no library notices. The child exits with 0 if it is told to ask. Returns its id."""
+        cdef const char* name = key
+        cdef size_t name_size = len(key)
+        cdef char value[64]
+        cdef int child = fork_without_handlers()
+        if child == 0:
+            exit_now(not (
+                capi.tenure_fence_try_get(self.handle, name, name_size, 10**12, value, 64) == capi.TENURE_ASK
+                and capi.tenure_fence_try_lease_read(self.handle) == capi.TENURE_ASK))
+        return child

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import subprocess
-import sys
-import sysconfig
 import textwrap
 import threading
 import time
@@ -15,60 +12,14 @@ from types import ModuleType
 
 import pytest
 
-import tenure
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 
-HERE = Path(__file__).parent
-PACKAGE = Path(tenure.__file__).parent
+from .building import build_guest
+
 pytestmark = pytest.mark.timeout(300)  # the first one waits for a compiler
-
-
-def interface_folder() -> Path:
-    """The folder that holds `tenure/capi.pxd`: beside an installed package, or the sources of one built in place."""
-    for folder in (PACKAGE.parent, HERE.parents[2] / "cython"):
-        if (folder / "tenure" / "capi.pxd").exists() and (folder / "tenure" / "capi.hpp").exists():
-            return folder
-    pytest.fail("this tenure ships no C interface: capi.pxd and capi.hpp are missing from the package")
-
-
-def build_guest(folder: Path, include: Path) -> Path:
-    """Compile the guest as its own author would, against the package in `include`; returns the module's file."""
-    (folder / "guest.pyx").write_text((HERE / "guest.pyx").read_text())
-    (folder / "setup.py").write_text(
-        textwrap.dedent(f"""
-            from Cython.Build import cythonize
-            from setuptools import Extension, setup
-            include = {str(include)!r}
-            extension = Extension("guest", ["guest.pyx"], language="c++", include_dirs=[include])
-            directives = {{"language_level": 3, "freethreading_compatible": True}}
-            modules = cythonize([extension], include_path=[include], compiler_directives=directives)
-            setup(name="guest", ext_modules=modules)
-        """)
-    )
-    built = subprocess.run(
-        [sys.executable, "setup.py", "build_ext", "--inplace"],
-        cwd=folder,
-        env={name: value for name, value in os.environ.items() if name != "LD_PRELOAD"},  # no sanitizer in a compiler
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert built.returncode == 0, built.stdout + built.stderr
-    return folder / f"guest{sysconfig.get_config_var('EXT_SUFFIX')}"
-
-
-@pytest.fixture(scope="module")
-def guest(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
-    path = build_guest(tmp_path_factory.mktemp("guest"), interface_folder())
-    spec = importlib.util.spec_from_file_location("guest", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
 
 
 @pytest.fixture
@@ -121,8 +72,8 @@ def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, A
 
 
 @pytest.mark.parametrize("other", [None, 1, Lease(), AppliedIndex()])
-def test_nothing_but_a_fence_is_taken_for_one(guest: ModuleType, other: object) -> None:
-    with pytest.raises(TypeError):
+def test_other_objects_are_refused_by_name(guest: ModuleType, other: object) -> None:
+    with pytest.raises(TypeError, match=f"takes a store, .* not {type(other).__name__}$"):
         guest.Reader(other)
 
 

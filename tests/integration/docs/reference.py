@@ -193,6 +193,7 @@ def options(context: click.Context) -> list[tuple[str, str]]:
 def c_interface() -> str:
     """The table of functions in `capi.hpp`."""
     source = (ROOT / "cython" / "tenure" / "capi.hpp").read_text(encoding="utf-8")
+    source = re.sub(r"^    (// .*)\n(.*,)\n +(.*;)$", r"\2 \3  \1", source, flags=re.MULTILINE)  # one of two lines
     found = re.findall(r"^    (\S+) \(\*(\w+)\)\((.*)\); +// (.*)$", source, re.MULTILINE)
     declared = source.partition("typedef struct tenure_capi {")[2].partition("}")[0].count("(*")
     assert len(found) == declared, "a function of capi.hpp has no comment behind it"

@@ -6,6 +6,8 @@ import pytest
 
 from generated_cpp import function_body, generated_file, hot_part, python_calls
 
+C_FUNCTIONS = ["try_lease_read", "try_get", "applied_index", "lease_remaining_ns", "retain", "release"]
+
 
 def test_the_fence_builds_an_integer_and_nothing_else() -> None:
     body = function_body(generated_file("tenure._core.fence"), "try_lease_read")
@@ -25,7 +27,8 @@ def test_lease_valid_makes_no_call_into_python() -> None:
         ("applied_index", ["applied_publish", "applied_fail", "applied_wait", "wake_all"]),
         ("queue", ["queue_push", "queue_pop_batch", "queue_close", "queue_drained"]),
         ("wakeup", ["wakeup_notify", "wakeup_wait", "loop_wakeup_notify", "loop_wakeup_arm", "loop_wakeup_drain"]),
-        ("capsule", ["try_lease_read", "applied_index", "lease_remaining_ns", "retain", "release"]),
+        ("read_source", C_FUNCTIONS),
+        ("capsule", [f"fence_{name}" for name in C_FUNCTIONS]),
     ],
 )
 def test_functions_below_the_edge_make_no_call_into_python(module: str, names: list[str]) -> None:

@@ -14,6 +14,7 @@ from generated_cpp import function_body, generated_file, python_calls
         ("_store.effects", ["effects_apply", "put_string", "put_element", "drop_element", "put_item", "state_digest"]),
         ("_store.tree", ["tree_find", "tree_put", "tree_remove", "tree_rank", "cursor_next"]),
         ("_store.versions", ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"]),
+        ("_store.native_reads", ["get", "copy_value", "is_recent", "member_is_alive"]),
         ("_store.dump", ["dump_read", "load_feed", "load_adopt"]),
         ("_store.machine", ["evaluate_in", "drop_ended", "machine_woken"]),
         ("_redis.execute", ["check_request", "execute_read", "execute_atomic_write"]),

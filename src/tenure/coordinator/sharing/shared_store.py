@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
+from tenure._store.lease_reads import LeaseReads
 from tenure.coordinator.arguments import MemberArguments
 from tenure.coordinator.member_store import Store
 from tenure.coordinator.sharing.descriptors import fill_standard_streams
@@ -17,6 +18,8 @@ from tenure.coordinator.sharing.mapped_backend import MappedBackend
 if TYPE_CHECKING:
     import os
     from collections.abc import Mapping
+
+    from tenure._core.read_source import ReadHandle
 
 __all__ = ["SharedStore"]
 
@@ -35,6 +38,12 @@ class SharedEngine:
         if name in ENGINE_QUERIES | ENGINE_CHANGES:
             return partial(self._backend.ask_holder, name, repeatable=name in ENGINE_QUERIES)
         raise AttributeError(NOT_SHARED.format(f"engine.{name}"))
+
+    def _read_handle(self) -> ReadHandle:
+        """The handle for `tenure_fence_from_object`. The holder's mapping is picked up first, so it need not ask."""
+        if not self._backend.is_closed():
+            self._backend.refresh_lease_source()
+        return LeaseReads(*self._backend.lease_source)._read_handle()
 
     def __dir__(self) -> list[str]:
         return [*super().__dir__(), *ENGINE_VALUES, *ENGINE_QUERIES, *ENGINE_CHANGES]
@@ -63,6 +72,9 @@ class SharedStore(Store):
     def holder_pid(self) -> int:
         """The id of the process that holds the member now, in that process's own PID namespace."""
         return int(self._backend.attachment(None).welcome["pid"])
+
+    def _read_handle(self) -> ReadHandle:
+        return SharedEngine(self._backend)._read_handle()
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Stop using the store. If this process holds the member, it ends here, and other processes take over."""

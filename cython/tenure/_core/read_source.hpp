@@ -1,0 +1,145 @@
+// What a handle of the C interface reads from, and how that memory is taken away from under its readers.
+//
+//     handle (one user; can be closed) -> source (one member, or one attached store) -> target (lease, index, keys)
+//
+// Handles and sources are reference-counted and small. A target is borrowed: its owner withdraws it before the memory
+// goes. So a handle that a server keeps for ever keeps no store alive.
+//
+// A reader counts itself in, and then checks that the source is open. The owner closes the source, and then waits until
+// each counter has been zero. Both use seq_cst, so one of them sees the other. Readers never wait, and the owner waits
+// only for reads that have already begun.
+//
+// A source is open in one process only. A forked child finds it closed, and does not wait for its parent's readers.
+#pragma once
+#include <sched.h>
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <new>
+
+#include "tenure/_core/fence.hpp"
+#include "tenure/_core/generation.hpp"
+
+namespace tenure {
+
+constexpr uint32_t READ_COUNTERS = 64;          // so many threads read without sharing a cache line
+constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // neither a process's generation nor the zero of a wiped page
+
+struct ReadTarget {
+    const LeaseWord* lease;
+    const std::atomic<int64_t>* applied;
+    bool (*is_alive)(const ReadTarget*);        // null if the member is in this process, where its end closes the lease
+    // As `tenure_fence_try_get`; null if the state machine has no keys.
+    int64_t (*get)(const ReadTarget*, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity);
+    void* view;                                 // for these two functions
+};
+
+inline ReadTarget fence_target(FenceHandle* fence) noexcept {
+    return ReadTarget{fence->lease, &fence->applied->index, nullptr, nullptr, nullptr};
+}
+
+// `fence` for a target: the applied index under a valid lease, or -1.
+inline int64_t target_fence(const ReadTarget* target) noexcept {
+    const uint64_t word = lease_load(target->lease);
+    if (!lease_covers(word, clock_now_ns())) return -1;
+    if (target->is_alive != nullptr && !target->is_alive(target)) return -1;  // A1
+    return target->applied->load(std::memory_order_acquire);  // acquire: the reader sees what was applied
+}
+
+struct alignas(64) ReadCounter {
+    std::atomic<uint32_t> readers{0};
+};
+
+struct Source {
+    std::atomic<uint64_t> open_in{NO_PROCESS};  // the generation of the process that may read `target`
+    ReadTarget target{};
+    uint64_t counted_in = NO_PROCESS;           // the generation of the process whose threads the counters count
+    FenceHandle* fence = nullptr;               // keeps the words of a member in this process
+    std::atomic<int64_t> references{1};
+    ReadCounter counters[READ_COUNTERS];
+};
+
+struct Handle {
+    Source* source;
+    std::atomic<bool> closed{false};
+    std::atomic<int64_t> references{1};
+};
+
+// ---- the owner of a source, one thread at a time
+
+inline Source* source_new(FenceHandle* fence) noexcept {
+    auto* source = new (std::nothrow) Source();
+    if (source != nullptr) source->fence = fence_retain(fence);
+    return source;
+}
+
+// When this returns, no thread reads the target any more.
+inline void source_withdraw(Source* source) noexcept {
+    source->open_in.store(NO_PROCESS, std::memory_order_seq_cst);  // seq_cst: see the top of this file
+    const uint64_t process = generation_now();
+    for (ReadCounter& counter : source->counters) {
+        // relaxed: no thread of this process has counted itself yet, and opening publishes the zero
+        if (source->counted_in != process) counter.readers.store(0, std::memory_order_relaxed);
+        while (counter.readers.load(std::memory_order_seq_cst) != 0) sched_yield();
+    }
+    source->counted_in = process;
+}
+
+inline void source_open(Source* source, const ReadTarget* target) noexcept {
+    source_withdraw(source);
+    source->target = *target;
+    source->open_in.store(source->counted_in, std::memory_order_seq_cst);  // seq_cst: it also publishes the target
+}
+
+// ---- any thread
+
+inline void source_release(Source* source) noexcept {
+    // acq_rel: every use before any release happens before the memory is freed
+    if (source == nullptr || source->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
+    fence_release(source->fence);
+    delete source;
+}
+
+inline Handle* handle_new(Source* source) noexcept {
+    auto* handle = new (std::nothrow) Handle{source};
+    // relaxed: the caller already holds a reference, so nothing has to be ordered by taking another
+    if (handle != nullptr) source->references.fetch_add(1, std::memory_order_relaxed);
+    return handle;
+}
+
+inline Handle* handle_retain(Handle* handle) noexcept {
+    if (handle != nullptr) handle->references.fetch_add(1, std::memory_order_relaxed);  // relaxed: as in handle_new
+    return handle;
+}
+
+inline void handle_release(Handle* handle) noexcept {
+    // acq_rel: as in source_release
+    if (handle == nullptr || handle->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
+    source_release(handle->source);
+    delete handle;
+}
+
+// release: the reads of the target happen before its owner sees the zero
+inline void read_end(ReadCounter* counter) noexcept { counter->readers.fetch_sub(1, std::memory_order_release); }
+
+// Makes `handle->source->target` readable until `read_end` is called with the result. Null if there is no target.
+inline ReadCounter* read_begin(Handle* handle) noexcept {
+    static std::atomic<uint32_t> threads{0};
+    // relaxed: any number will do
+    thread_local const uint32_t mine = threads.fetch_add(1, std::memory_order_relaxed) % READ_COUNTERS;
+    Source* source = handle->source;
+    const uint64_t process = generation_word->load(std::memory_order_relaxed);  // relaxed: only a fork changes it
+    // relaxed: a read that begins after `close` has returned is already ordered after it
+    if (handle->closed.load(std::memory_order_relaxed)) return nullptr;
+    // Without this first look, a stream of readers could keep a counter above zero for ever.
+    // acquire: in a forked child, the counters were zeroed before the source was opened
+    if (source->open_in.load(std::memory_order_acquire) != process) return nullptr;
+    ReadCounter* counter = &source->counters[mine];
+    counter->readers.fetch_add(1, std::memory_order_seq_cst);  // seq_cst: see the top of this file
+    if (source->open_in.load(std::memory_order_seq_cst) == process) return counter;
+    read_end(counter);
+    return nullptr;
+}
+
+}  // namespace tenure

@@ -1,0 +1,49 @@
+"""What the handles of the C interface read from; `read_source.hpp` explains it."""
+
+from libc.stdint cimport int64_t
+from libcpp cimport bool
+from libcpp.atomic cimport atomic
+
+from tenure._core.fence cimport FenceHandle
+from tenure._core.lease cimport LeaseWord
+
+
+cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
+    cdef struct ReadTarget:
+        const LeaseWord* lease
+        const atomic[int64_t]* applied
+        bool (*is_alive)(const ReadTarget* target) noexcept nogil
+        int64_t (*get)(
+            const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+        ) noexcept nogil
+        void* view
+    cdef cppclass Source:
+        ReadTarget target
+        FenceHandle* fence
+    cdef cppclass Handle:
+        Source* source
+        atomic[bool] closed
+
+    int64_t target_fence(const ReadTarget* target) noexcept         # the applied index, or -1
+
+
+cdef class ReadSource:
+    cdef Source* source         # one reference, set once
+    cdef object keeps           # owns the memory of the target
+
+    cdef ReadTarget own_target(self) noexcept                       # the words of the fence, without keys
+    cdef void point_at(self, const ReadTarget* target, object keeps) noexcept       # null: there is no target
+
+
+cdef class ReadHandle:
+    cdef Handle* handle         # one reference, set once
+
+
+# For the table of `capsule.pyx`. They are here because each module has a generation word of its own.
+cdef Handle* retain(Handle* handle) noexcept nogil
+cdef void release(Handle* handle) noexcept nogil
+cdef int64_t try_lease_read(Handle* handle) noexcept nogil
+cdef int64_t applied_index(Handle* handle) noexcept nogil
+cdef int64_t lease_remaining_ns(Handle* handle) noexcept nogil
+cdef int64_t try_get(
+    Handle* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity) noexcept nogil

@@ -1,0 +1,135 @@
+"""`ReadSource` and `ReadHandle`: the Python owners of what the C interface reads from, and the reads themselves.
+
+Any thread. A handle refers to no Python object, so it can be used and released without the GIL. The `ReadSource` keeps
+the memory of its target alive, and waits for the reads under way before it drops that memory.
+"""
+
+cimport cython
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+
+from tenure._core.clock cimport clock_now_ns
+from tenure._core.fence cimport Fence
+from tenure._core.lease cimport lease_expiry_ns
+
+
+cdef extern from "tenure/capi.hpp":
+    const int64_t TENURE_ASK
+
+cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
+    cdef cppclass ReadCounter:
+        pass
+    bint generation_open() noexcept
+    Source* source_new(FenceHandle* fence) noexcept
+    void source_open(Source* source, const ReadTarget* target) noexcept
+    void source_withdraw(Source* source) noexcept
+    void source_release(Source* source) noexcept
+    Handle* handle_new(Source* source) noexcept
+    Handle* handle_retain(Handle* handle) noexcept
+    void handle_release(Handle* handle) noexcept
+    ReadTarget fence_target(FenceHandle* fence) noexcept
+    ReadCounter* read_begin(Handle* handle) noexcept
+    void read_end(ReadCounter* counter) noexcept
+
+if not generation_open():
+    raise MemoryError("no memory to guard the C interface against forks")
+
+
+@cython.final
+@cython.no_gc                   # the collector must not drop `keeps` under a reader; it has no references back
+cdef class ReadSource:
+    """The lease of a fence, or nothing. `tenure._store.native_reads` adds the keys of a store."""
+
+    def __cinit__(self, Fence fence=None):
+        cdef ReadTarget target
+        self.source = source_new(<FenceHandle*>NULL if fence is None else fence.handle)
+        if self.source == NULL:
+            raise MemoryError("no memory for the C interface")
+        if fence is not None:
+            target = self.own_target()
+            source_open(self.source, &target)
+
+    def __dealloc__(self):
+        if self.keeps is not None:      # the words of a fence stay with the source, so its handles go on reading them
+            source_withdraw(self.source)
+        source_release(self.source)
+
+    cdef ReadTarget own_target(self) noexcept:
+        return fence_target(self.source.fence)
+
+    cdef void point_at(self, const ReadTarget* target, object keeps) noexcept:
+        # The GIL stays: readers never ask for it, and it makes this one step for other owners.
+        with cython.critical_section(self):
+            if target == NULL:
+                source_withdraw(self.source)
+            else:
+                source_open(self.source, target)
+            self.keeps, keeps = keeps, self.keeps   # the former one is freed outside the lock
+
+    def close(self):
+        """From now on all handles of this source ask. May be called repeatedly."""
+        self.point_at(NULL, None)
+
+
+@cython.final
+cdef class ReadHandle:
+    """One user's way to a source."""
+
+    def __cinit__(self, ReadSource source not None):
+        self.handle = handle_new(source.source)
+        if self.handle == NULL:
+            raise MemoryError("no memory for a handle of the C interface")
+
+    def __dealloc__(self):
+        handle_release(self.handle)
+
+    def close(self):
+        """From now on this handle asks, while others of its source go on. May be called repeatedly."""
+        self.handle.closed.store(True, memory_order_relaxed)    # relaxed: see `read_begin`
+
+
+cdef Handle* retain(Handle* handle) noexcept nogil:
+    return handle_retain(handle)
+
+
+cdef void release(Handle* handle) noexcept nogil:
+    handle_release(handle)
+
+
+cdef int64_t try_lease_read(Handle* handle) noexcept nogil:
+    cdef ReadCounter* counter = read_begin(handle)
+    if counter == NULL:
+        return TENURE_ASK
+    cdef int64_t index = target_fence(&handle.source.target)
+    read_end(counter)
+    return index
+
+
+cdef int64_t applied_index(Handle* handle) noexcept nogil:
+    cdef ReadCounter* counter = read_begin(handle)
+    if counter == NULL:
+        return 0
+    cdef int64_t index = handle.source.target.applied.load(memory_order_acquire)    # acquire: as in `target_fence`
+    read_end(counter)
+    return index
+
+
+cdef int64_t lease_remaining_ns(Handle* handle) noexcept nogil:
+    cdef ReadCounter* counter = read_begin(handle)
+    if counter == NULL:
+        return 0
+    cdef const ReadTarget* target = &handle.source.target
+    cdef int64_t now_ns = clock_now_ns(), expiry_ns = lease_expiry_ns(<LeaseWord*>target.lease)
+    cdef bint is_valid = 0 < now_ns < expiry_ns and (target.is_alive == NULL or target.is_alive(target))
+    read_end(counter)
+    return expiry_ns - now_ns if is_valid else 0
+
+
+cdef int64_t try_get(
+        Handle* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity) noexcept nogil:
+    cdef ReadCounter* counter = read_begin(handle)
+    if counter == NULL:
+        return TENURE_ASK
+    cdef const ReadTarget* target = &handle.source.target
+    cdef int64_t size = TENURE_ASK if target.get == NULL else target.get(target, key, key_size, max_age_ns, buffer, capacity)
+    read_end(counter)
+    return size

@@ -1,0 +1,97 @@
+"""Reads of keys for the C interface: into the caller's buffer, without the GIL, a system call or an allocation. Any thread.
+
+They take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or raise,
+these answer TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this process.
+"""
+
+from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t
+from libc.string cimport memcpy
+from libcpp cimport bool
+from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
+
+from tenure._core.fence cimport Fence
+from tenure._core.read_source cimport ReadTarget, target_fence
+from tenure._store.age cimport age_s
+from tenure._store.elements cimport TYPE_STRING, value_bytes
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.mapping cimport is_alive
+from tenure._store.node cimport Item, Key, Root
+from tenure._store.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
+from tenure._store.space cimport space_at
+from tenure._store.tree cimport tree_find
+from tenure._store.versions cimport NO_VERSION, ReaderSlot, Shared, Slots, slot_is_intact, slots_try_take
+
+
+cdef extern from "tenure/capi.hpp":
+    const int64_t TENURE_ASK
+    const int64_t TENURE_MISSING
+
+
+cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
+    return is_alive((<Reader>target.view).words)
+
+
+cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcept nogil:
+    """A dead member's state is never recent: it lacks the writes that this process has made through the successor."""
+    return (
+        max_age_ns > 0
+        and (target.is_alive == NULL or member_is_alive(target))
+        and age_s((<View>target.view).shared) < max_age_ns * 1e-9)
+
+
+cdef inline int64_t copy_value(
+        const char* base, const Shared* shared, const ReaderSlot* pin, Key key, char* buffer, size_t capacity) noexcept nogil:
+    """The result counts only if `pin` is still intact afterwards (A6)."""
+    cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))    # seq_cst: see slots_take
+    cdef const Item* item = tree_find(base, root.databases[0].keys, key)
+    if item == NULL:
+        return TENURE_MISSING
+    cdef ExpiryState expiry = expiry_state_of(root, item, shared)
+    if expiry == EXPIRY_PASSED:
+        return TENURE_MISSING
+    if expiry == EXPIRY_UNDECIDED or item.type != TYPE_STRING:
+        return TENURE_ASK
+    cdef Key value = value_bytes(base, item)
+    if 0 < value.size <= capacity and slot_is_intact(pin):      # freed memory could name gigabytes
+        memcpy(buffer, value.bytes, value.size)
+    return value.size
+
+
+cdef int64_t get(
+        const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+) noexcept nogil:
+    cdef Slots* slots = (<View>target.view).slots
+    cdef const Shared* shared = (<View>target.view).shared
+    if key_size > UINT32_MAX or max_age_ns < 0 or not (is_recent(target, max_age_ns) or target_fence(target) >= 0):
+        return TENURE_ASK
+    cdef int32_t number = slots_try_take(slots, shared)
+    if number < 0:
+        return TENURE_ASK
+    cdef ReaderSlot* pin = &slots.readers[number]
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    cdef int64_t size = copy_value((<View>target.view).base, shared, pin, name, buffer, capacity)
+    if not slot_is_intact(pin):
+        size = TENURE_ASK
+    pin.version.store(NO_VERSION, memory_order_release)         # release: the reads happen before the slot is freed
+    return size
+
+
+cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
+    cdef ReadTarget target
+    if reader is None or not is_ours(reader):
+        source.point_at(NULL, None)
+    else:
+        target = ReadTarget(&reader.words.lease, &reader.words.applied, member_is_alive, get, <void*>reader)
+        source.point_at(&target, reader)
+
+
+def member_source(Fence fence not None, machine):
+    """The source for a member in this process. It has keys if `machine` is the store."""
+    cdef ReadSource source = ReadSource(fence)
+    cdef ReadTarget target = source.own_target()
+    if isinstance(machine, KeyValueMachine):
+        view = (<KeyValueMachine>machine).view
+        target.get = get
+        target.view = <void*>view
+        source.point_at(&target, view)
+    return source

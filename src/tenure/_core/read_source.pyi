@@ -1,0 +1,13 @@
+from typing import Self, final
+
+from tenure._core.fence import Fence
+
+@final
+class ReadSource:
+    def __new__(cls, fence: Fence | None = None) -> Self: ...
+    def close(self) -> None: ...
+
+@final
+class ReadHandle:
+    def __new__(cls, source: ReadSource) -> Self: ...
+    def close(self) -> None: ...

@@ -1,0 +1,51 @@
+"""Compiles a guest against tenure's C interface, as its own author would."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import sysconfig
+import textwrap
+from pathlib import Path
+
+import pytest
+
+import tenure
+
+HERE = Path(__file__).parent
+PACKAGE = Path(tenure.__file__).parent
+
+
+def interface_folder() -> Path:
+    """The folder that holds `tenure/capi.pxd`: beside an installed package, or the sources of one built in place."""
+    for folder in (PACKAGE.parent, HERE.parents[2] / "cython"):
+        if (folder / "tenure" / "capi.pxd").exists() and (folder / "tenure" / "capi.hpp").exists():
+            return folder
+    pytest.fail("this tenure ships no C interface: capi.pxd and capi.hpp are missing from the package")
+
+
+def build_guest(folder: Path, include: Path) -> Path:
+    """Compile the guest as its own author would, against the package in `include`; returns the module's file."""
+    (folder / "guest.pyx").write_text((HERE / "guest.pyx").read_text())
+    (folder / "setup.py").write_text(
+        textwrap.dedent(f"""
+            from Cython.Build import cythonize
+            from setuptools import Extension, setup
+            include = {str(include)!r}
+            extension = Extension("guest", ["guest.pyx"], language="c++", include_dirs=[include])
+            directives = {{"language_level": 3, "freethreading_compatible": True}}
+            modules = cythonize([extension], include_path=[include], compiler_directives=directives)
+            setup(name="guest", ext_modules=modules)
+        """)
+    )
+    built = subprocess.run(
+        [sys.executable, "setup.py", "build_ext", "--inplace"],
+        cwd=folder,
+        env={name: value for name, value in os.environ.items() if name != "LD_PRELOAD"},  # no sanitizer in a compiler
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert built.returncode == 0, built.stdout + built.stderr
+    return folder / f"guest{sysconfig.get_config_var('EXT_SUFFIX')}"

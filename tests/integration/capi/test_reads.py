@@ -1,0 +1,336 @@
+"""Reads of keys through the C interface, from real members: what is answered, and when the guest must ask."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+import struct
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import redis
+from tests.integration.engine.ledger import Ledger
+from tests.integration.sharing.workers import OPEN, Worker, keepers, until
+
+import tenure
+from tenure.coordinator import Coordinator
+from tenure.errors import Closed, InvalidArgument
+from tenure.testing import Cluster
+
+pytestmark = pytest.mark.timeout(300)  # the first one waits for a compiler
+
+FOR_EVER = 1e6
+SLOW_CLOCKS = {"acpi_pm", "hpet", "jiffies", "xen"}
+
+
+def answer(guest, reader, key, max_age=0):
+    """The first answer from memory. On a busy machine, a lease may lapse for a moment."""
+    return until(lambda: [] if (found := reader.get(key, max_age)) == guest.ASK else [found])[0]
+
+
+def mapped_stores():
+    """The files in memory that this process maps, by inode."""
+    return {line.split()[4] for line in Path("/proc/self/maps").read_text().splitlines() if "memfd:tenure" in line}
+
+
+@contextmanager
+def reading_threads(reader, capacity, max_age=0):
+    """Threads that read `counter` until the block ends. None may see a torn value, or an older one than before."""
+    with ThreadPoolExecutor(2) as pool:
+        threads = [pool.submit(reader.read_counter, capacity, max_age) for _ in range(2)]
+        try:
+            yield
+        finally:
+            reader.stop()
+    answered, wrong = map(sum, zip(*(thread.result() for thread in threads), strict=True))
+    assert wrong == 0
+    assert answered > 0
+
+
+def count(store, numbers, size):
+    for number in numbers:
+        store.set("counter", struct.pack("q", number) * (size // 8), timeout=40)
+
+
+@pytest.fixture
+def holder(tmp_path):
+    with Worker(tmp_path) as worker:
+        try:
+            worker.do(OPEN)
+            yield worker
+        finally:
+            worker.kill()
+    until(lambda: not keepers(tmp_path))
+
+
+@pytest.fixture
+def attached(holder, tmp_path):
+    with tenure.open(tmp_path, shared=True) as store:
+        yield store
+
+
+@pytest.fixture
+def own(tmp_path):
+    with tenure.open(tmp_path, redis="127.0.0.1:0") as store:
+        yield store
+
+
+@pytest.fixture
+def holding(tmp_path):
+    with tenure.open(tmp_path, shared=True) as store:
+        yield store
+
+
+@pytest.fixture(params=["own", "holding", "attached"])
+def store(request):
+    return request.getfixturevalue(request.param)
+
+
+def test_a_handle_reads_what_was_written(guest, store):
+    values = {b"greeting": b"hello", b"empty": b"", b"": b"no key", b"\0\xff": b"binary", b"large": os.urandom(1 << 20)}
+    reader = guest.Reader(store)
+    store.set_many(values)
+    assert {key: answer(guest, reader, key) for key in values} == values
+    assert until(lambda: reader.read() > 0)
+    assert reader.applied_index() > 0
+    del store["greeting"]
+    assert answer(guest, reader, b"greeting") == guest.MISSING
+
+
+def test_engines_and_coordinators_are_accepted(guest, own):
+    own["key"] = b"value"
+    for source in (own.engine, own.coordinator, own.coordinator.kv):
+        assert answer(guest, guest.Reader(source), b"key") == b"value"
+
+
+def test_the_engine_of_a_shared_store_is_accepted(guest, attached):
+    attached["key"] = b"value"
+    assert answer(guest, guest.Reader(attached.engine), b"key") == b"value"
+
+
+def test_each_group_has_its_own_keys(guest):
+    with Cluster(1, groups=2) as cluster:
+        first, second = cluster.engines[1].groups
+        Coordinator(second, close_engine=False).kv.set("key", b"second")
+        assert answer(guest, guest.Reader(second), b"key") == b"second"
+        assert answer(guest, guest.Reader(first), b"key") == guest.MISSING
+
+
+def test_another_state_machine_has_a_lease_but_no_keys(guest):
+    with Cluster(1, machine=Ledger) as cluster:
+        reader = guest.Reader(cluster.engines[1])
+        assert until(lambda: reader.read() > 0)
+        assert reader.get(b"key") == guest.ASK
+
+
+def test_a_connection_always_asks(guest, own):
+    own["key"] = b"value"
+    with tenure.connect(own.engine.redis_address) as connection:
+        reader = guest.Reader(connection)
+        assert connection["key"] == b"value"
+        assert reader.get(b"key", FOR_EVER) == reader.read() == guest.ASK
+
+
+def test_a_value_that_does_not_fit_leaves_the_buffer_alone(guest, own):
+    own["key"] = b"12345"
+    reader, small, exact = guest.Reader(own), bytearray(4), bytearray(5)
+    until(lambda: reader.get_into(b"key", small) == reader.get_into(b"key", exact) == 5)
+    assert (small, exact) == (bytes(4), b"12345")
+
+
+def test_what_python_refuses_is_left_to_python(guest, own):
+    host, _, port = own.engine.redis_address.rpartition(":")
+    with redis.Redis(host, int(port)) as client:
+        client.sadd("set", "element")
+    reader = guest.Reader(own)
+    assert answer(guest, reader, b"other") == guest.MISSING
+    assert reader.get(b"set") == reader.get(b"other", -1) == guest.ASK
+    with pytest.raises(InvalidArgument):
+        own.get("set")
+
+
+def test_a_key_is_not_read_after_its_ttl(guest, store):
+    reader = guest.Reader(store)
+    store.set("lasting", b"value", ex=3600)
+    store.set("brief", b"value", px=20)
+    time.sleep(0.025)
+    assert reader.get(b"brief") in (guest.ASK, guest.MISSING)
+    assert store.get("brief") is None
+    assert answer(guest, reader, b"brief") == guest.MISSING
+    assert answer(guest, reader, b"lasting") == b"value"
+
+
+def test_a_follower_answers_only_within_max_age(guest):
+    with Cluster(3) as cluster:
+        follower = cluster.followers[0]
+        follower["key"] = b"value"
+        reader = guest.Reader(follower)
+        assert answer(guest, reader, b"key", 30) == b"value"
+        for id, store in list(cluster.stores.items()):
+            if store is not follower:
+                cluster.stop(id, graceful=False)
+        until(lambda: reader.get(b"key") == guest.ASK)  # at once, unless an election has made it the leader
+        time.sleep(0.3)
+        assert reader.get(b"key") == reader.get(b"key", 0.2) == reader.read() == guest.ASK
+        assert reader.get(b"key", FOR_EVER) == b"value"
+
+
+def test_a_deposed_leader_asks(guest):
+    with Cluster(3) as cluster:
+        leader, successor = cluster.leader, cluster.followers[0]
+        leader["key"] = b"old"
+        reader = guest.Reader(leader)
+        assert answer(guest, reader, b"key") == b"old"
+        leader.engine.transfer_leadership(successor.engine.member_id)
+        assert reader.get(b"key") == guest.ASK
+        assert reader.lease_remaining_ns() == 0
+
+
+def test_after_close_a_handle_asks_for_ever(guest, store):
+    store["key"] = b"value"
+    reader = guest.Reader(store)
+    assert answer(guest, reader, b"key", FOR_EVER) == b"value"
+    store.close()
+    with pytest.raises(Closed):
+        store.get("key")
+    for one in (reader, guest.Reader(store), guest.Reader(store.engine)):
+        assert one.get(b"key") == one.get(b"key", FOR_EVER) == one.read() == guest.ASK
+        assert one.lease_remaining_ns() == 0
+
+
+def test_closing_a_coordinator_leaves_the_handles_of_its_engine(guest, own):
+    own["key"] = b"value"
+    coordinator = Coordinator(own.engine, close_engine=False)
+    closed, of_its_keys = guest.Reader(coordinator), guest.Reader(coordinator.kv)
+    coordinator.close()
+    assert closed.get(b"key", FOR_EVER) == of_its_keys.get(b"key", FOR_EVER) == guest.ASK
+    assert answer(guest, guest.Reader(own), b"key") == b"value"
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
+    """Fails when a handle keeps the mapping, or when the memory goes while a thread copies from it."""
+    gc.collect()
+    before, size = mapped_stores(), 1 << 20
+    for turn in range(5):
+        store = tenure.open(tmp_path / str(turn), shared=shared)
+        count(store, [1], size)
+        reader = guest.Reader(store)
+        with reading_threads(reader, size, FOR_EVER):
+            count(store, range(2, 20), size)
+            assert mapped_stores() > before
+            store.close()
+            del store
+            gc.collect()
+            assert mapped_stores() <= before
+
+
+def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, attached):
+    size = 1 << 16
+    gc.collect()
+    count(attached, [1], size)
+    reader, mapped = guest.Reader(attached), mapped_stores()
+    with reading_threads(reader, size, FOR_EVER):
+        count(attached, range(2, 50), size)
+        holder.kill()
+        holder.wait()
+        assert reader.get(b"counter") == reader.get(b"counter", FOR_EVER) == reader.read() == guest.ASK
+        assert reader.lease_remaining_ns() == 0
+        until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page, without any call
+        attached.set("key", b"new", timeout=40)
+        assert attached.get("key", timeout=40) == b"new"
+        assert answer(guest, reader, b"key") == b"new"
+        count(attached, range(50, 100), size)
+
+
+IN_A_CHILD = """
+import guest
+store = tenure.open(directory, shared={shared})
+store["counter"] = bytes(1 << 20)
+reader = guest.Reader(store)
+threads = [threading.Thread(target=reader.read_counter, args=(1 << 20, 1e6)) for _ in range(2)]
+for thread in threads:
+    thread.start()
+
+def child():
+    assert reader.get(b"counter", 1e6) == reader.read() == guest.ASK
+    if {shared}:
+        assert store.get("counter", timeout=40) == bytes(1 << 20)
+        while (found := reader.get(b"counter", 1e6)) == guest.ASK:
+            time.sleep(0.01)
+        assert found == bytes(1 << 20)
+        store.close()
+    assert reader.get(b"counter", 1e6) == guest.ASK
+
+statuses = []
+for _ in range(3):
+    time.sleep(0.02)
+    if (pid := os.fork()) == 0:
+        try:
+            signal.alarm(50)
+            child()
+            os._exit(0)
+        finally:
+            os._exit(1)
+    statuses += [os.waitpid(pid, 0)[1], os.waitpid(reader.start_child_without_handlers(b"counter"), 0)[1]]
+reader.stop()
+statuses, reader.get(b"counter", 1e6) == bytes(1 << 20)
+"""
+
+
+def worker_with(guest, directory):
+    worker = Worker(directory)
+    worker.do(f"sys.path.append({str(Path(guest.__file__).parent)!r})")
+    return worker
+
+
+@pytest.mark.uninstrumented  # ThreadSanitizer cannot start threads after such a fork
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_forked_child_asks_and_does_not_wait_for_its_parents_readers(guest, tmp_path, shared):
+    with worker_with(guest, tmp_path) as worker:
+        assert worker.do(IN_A_CHILD.format(shared=shared)) == ([0] * 6, True)
+
+
+@pytest.mark.uninstrumented  # a sanitizer makes system calls of its own
+@pytest.mark.parametrize("max_age", [0, FOR_EVER])
+def test_a_read_makes_no_system_call(guest, holder, tmp_path, max_age):
+    if Path("/sys/devices/system/clocksource/clocksource0/current_clocksource").read_text().strip() in SLOW_CLOCKS:
+        pytest.skip("this machine's clock is read by a system call")
+    with worker_with(guest, tmp_path) as worker:
+        worker.do(f"import guest; {OPEN}; store.set('key', b'value', ex=3600); store.get('key')")
+        worker.order(f"guest.Reader(store).exit_after_reads_without_system_calls(b'key', {max_age})")
+        status = worker.wait(60)
+    if status == 2:
+        pytest.skip("this kernel has no seccomp filters")
+    assert status == 0, "it made a system call" if status == -signal.SIGSYS else status
+
+
+def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest, holding, tmp_path):
+    """The reading process is stopped in mid-copy, and the holder reuses the memory of its value."""
+    size = 4 << 20
+    exporter = holding._backend.link()._holder._exporter
+    numbers = iter(range(1, 10_000))
+    count(holding, [next(numbers)], size)
+    with worker_with(guest, tmp_path) as worker:
+        try:
+            worker.do(f"import guest, concurrent.futures as f; {OPEN}; reader = guest.Reader(store)")
+            worker.do(f"reading = f.ThreadPoolExecutor().submit(reader.read_counter, {size}, 1e6); None")
+            for _ in range(100):
+                time.sleep(0.03)
+                worker.send_signal(signal.SIGSTOP)
+                count(holding, [next(numbers)], size)
+                time.sleep(0.15)
+                count(holding, [next(numbers) for _ in range(3)], size)
+                worker.send_signal(signal.SIGCONT)
+                if exporter.revoked >= 3:
+                    break
+            answered, wrong = worker.do("reader.stop(); reading.result()")
+        finally:
+            worker.kill()
+    assert exporter.revoked >= 3
+    assert wrong == 0
+    assert answered > 0
