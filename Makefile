@@ -64,10 +64,10 @@ PREVIOUS ?=
 mixed: build
 	TENURE_FAULTS_PREVIOUS=$(PREVIOUS) $(BIN)/python -m pytest tests/faults/test_mixed_versions.py $(PYTEST_ARGS)
 
-# The wheel for CPython 3.12 and later, compiled, installed in an empty environment and used.
+# Every module against the stable ABI, which the wheel for CPython 3.12 and later is built for.
 .PHONY: stable-abi
 stable-abi: build
-	TENURE_TESTS_STABLE_ABI=1 $(BIN)/python -m pytest tests/package/test_distribution.py -k stable_abi $(PYTEST_ARGS)
+	$(BIN)/python -m pytest tests/package/test_other_targets.py -k stable_abi $(PYTEST_ARGS)
 
 # The tables of the manual that are made from the code: settings, errors, metrics, commands.
 .PHONY: reference
@@ -100,6 +100,13 @@ demo:
 .PHONY: bench
 bench: build
 	$(BIN)/python -m tenure.cli bench --goals --json build/bench/findings.json --plot build/bench
+
+# Lease reads beside ReadIndex under pytest-benchmark: a table, and reads.json and reads.png under build/microbenchmarks.
+.PHONY: microbenchmarks
+microbenchmarks: build
+	mkdir -p build/microbenchmarks
+	$(BIN)/python -m pytest benchmarks/test_cluster.py --quiet --benchmark-json build/microbenchmarks/reads.json \
+		--benchmark-columns median,iqr,min,rounds --benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
 
 lint: build
 	$(BIN)/ruff check

@@ -10,6 +10,8 @@ import random
 import time
 from statistics import median
 
+import options
+
 from tenure._bench import load
 from tenure._store.machine import KeyValueMachine
 
@@ -47,7 +49,8 @@ def measure(rounds: int = 5, keys: int = KEYS) -> dict[str, float]:
 
 
 def main() -> None:
-    for name, value in measure().items():
+    found = measure(rounds=1, keys=25_000) if options.is_quick(__doc__) else measure()
+    for name, value in found.items():
         verdict = f"   goal {GOAL:,}: {'met' if value >= GOAL else 'MISSED'}" if name.startswith("new keys") else ""
         print(f"{name:42} {value:12,.0f}{verdict}")
 

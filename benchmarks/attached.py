@@ -20,6 +20,7 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
+import options
 from fence import interleaved
 
 import tenure
@@ -29,11 +30,14 @@ from tenure.coordinator.member_store import free_addresses
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-KEYS = [b"key:%06d" % number for number in range(100_000)]
-BATCH = 200
+QUICK = "--quick" in sys.argv  # not from the parser, since spawned processes need the same keys
+KEYS = [b"key:%06d" % number for number in range(13_000 if QUICK else 100_000)]
+BATCH = 1000 if QUICK else 200
+TURNS = 3 if QUICK else 201
 READS, WRITES = 4000, 16  # in each turn
-KILLS = 7
+KILLS = 1 if QUICK else 7
 PATIENCE_S = 30.0
+REVOKED_AFTER_S = 0.15
 
 
 def report(name: str, value: float, unit: str, goal: float, detail: str = "") -> None:
@@ -77,7 +81,7 @@ def fill(store: Any, after_each: Callable[[], object] = lambda: None) -> None:
 
 
 def in_turns(name: str, attached_ns: Callable[[], float], own_ns: Callable[[], float], goal: float) -> None:
-    ns = interleaved({"attached": attached_ns, "own": own_ns}, 201)
+    ns = interleaved({"attached": attached_ns, "own": own_ns}, TURNS)
     report(name, ns["attached"] / ns["own"], "times", goal, f"{ns['attached']:.0f} ns against {ns['own']:.0f} ns")
 
 
@@ -198,10 +202,12 @@ def stopped_reader(folder: Path) -> None:
         exporter = store._backend.link()._holder._exporter
         sizes, before_ms = [shared_mib()], store.engine.status().counters["longest_pass_ns"] / 1e6
         with other_process(folder / "stopped", reads=True) as pid:
-            for _ in range(20):  # until it was stopped under a pin
+            for _ in range(100):  # until it was stopped under a pin
                 time.sleep(0.05)
                 os.kill(pid, signal.SIGSTOP)
                 fill(store, lambda: sizes.append(shared_mib()))
+                time.sleep(REVOKED_AFTER_S)
+                store.set(KEYS[0], b"v")
                 if exporter.revoked:
                     break
                 os.kill(pid, signal.SIGCONT)
@@ -216,9 +222,14 @@ def stopped_reader(folder: Path) -> None:
 PARTS = {part.__name__: part for part in (stopped_reader, calls, bounded_age, reopen, takeover, failover)}
 
 if __name__ == "__main__":
+    parser = options.parser(__doc__)
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+    parts = parser.parse_args().parts
+    if unknown := set(parts) - PARTS.keys():
+        parser.error(f"there is no part {min(unknown)}; choose from {', '.join(PARTS)}")
     logging.disable(logging.WARNING)
     compileall.compile_dir(Path(tenure.__file__).parent, quiet=1)  # as pip does; else each keeper compiles its modules
-    for name in sys.argv[1:] or PARTS:
+    for name in parts or PARTS:
         print(f"{name}; time.monotonic_ns() takes {call_ns(time.monotonic_ns, 400_000):.0f} ns now")
         with tempfile.TemporaryDirectory() as temporary:
             PARTS[name](Path(temporary))

@@ -7,13 +7,14 @@ search alone, on a buffer of integers as compiled callers hand it over; "python"
 
 from __future__ import annotations
 
-import argparse
 import random
 import statistics
 import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+
+import options
 
 from tenure._dev.proof import linearizability as compiled
 from tenure.sim import Operation, Verdict, check, read_history, write_history
@@ -78,15 +79,16 @@ def rounds(jobs: Sequence[tuple[str, Callable[[], Verdict]]], seconds: float) ->
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser = options.parser(__doc__)
     parser.add_argument("--seconds", type=float, default=2.0, help="per history")
-    seconds = parser.parse_args().seconds
+    asked = options.parse(parser, seconds=0.0)
+    many, fewer = (1_000, 400) if asked.quick else (50_000, 20_000)
     cases = [
-        ("low: 50 000 ops, 300 keys, 5 clients", history(50_000, 300, 5, 3000, 0.0)),
-        ("low, 2 % unknown", history(50_000, 300, 5, 3000, 0.02)),
-        ("high: 50 000 ops, 10 keys, 20 clients", history(50_000, 10, 20, 1, 0.0)),
-        ("high, 1 % unknown", history(50_000, 10, 20, 1, 0.01)),
-        ("very high: 20 000 ops, 1 key, 10 clients", history(20_000, 1, 10, 1, 0.0)),
+        (f"low: {many} ops, 300 keys, 5 clients", history(many, 300, 5, 3000, 0.0)),
+        ("low, 2 % unknown", history(many, 300, 5, 3000, 0.02)),
+        (f"high: {many} ops, 10 keys, 20 clients", history(many, 10, 20, 1, 0.0)),
+        ("high, 1 % unknown", history(many, 10, 20, 1, 0.01)),
+        (f"very high: {fewer} ops, 1 key, 10 clients", history(fewer, 1, 10, 1, 0.0)),
     ]
     print(f"{'history':<42} {'compiled':>12} {'python':>12} {'file':>12}   operations/s   steps/op")
     with tempfile.TemporaryDirectory() as folder:
@@ -100,7 +102,7 @@ def main() -> None:
                     ("python", lambda: check(operations).verdict),  # noqa: B023
                     ("file", lambda: check(read_history(path)).verdict),  # noqa: B023
                 ],
-                seconds,
+                asked.seconds,
             )
             speed = [len(operations) / times[column] for column in ("compiled", "python", "file")]
             steps = check(operations).steps / len(operations)

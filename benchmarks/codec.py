@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from statistics import median
 
+import options
+
 from tenure._dev.endpoint import encode_message, measure_codec
 from tenure._dev.raft.node import Entry, Message
 
@@ -28,7 +30,7 @@ MESSAGES = {
 def main() -> None:
     """Measure and print."""
     rounds: dict[str, list[tuple[float, float]]] = {name: [] for name in MESSAGES}
-    for _ in range(ROUNDS):
+    for _ in range(1 if options.is_quick(__doc__) else ROUNDS):
         for name, (message, count) in MESSAGES.items():
             encode_ns, decode_ns = measure_codec(message, count)
             rounds[name].append((encode_ns / count, decode_ns / count))

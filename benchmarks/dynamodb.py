@@ -4,12 +4,12 @@ the same requests in turn.
     python benchmarks/dynamodb.py [--seconds 3] [--rounds 3] [--items 10000] [--json FILE]
 
 The load is `wrk` with 50 connections. `npm` and `pip` put the two emulators into `build/peers` the first time; one that
-cannot be installed is left out. Members write every change to the disks of a majority before they answer.
+cannot be installed is left out, and `--quick` leaves out both. Members write every change to the disks of a majority
+before they answer.
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 import os
@@ -23,6 +23,8 @@ import urllib.request
 from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+import options
 
 from tenure.engine.ports import free_ports
 
@@ -166,7 +168,7 @@ def moto() -> Iterator[Peer | None]:
 
 
 @contextlib.contextmanager
-def members(directory: Path, *options: str) -> Iterator[Peer]:
+def members(directory: Path, *flags: str) -> Iterator[Peer]:
     """Three members on this machine; the leader's port."""
     ids = (1, 2, 3)
     free = free_ports(9)
@@ -176,7 +178,7 @@ def members(directory: Path, *options: str) -> Iterator[Peer]:
             process = subprocess.Popen(
                 [
                     *(sys.executable, "-m", "tenure.cli", "serve", "--id", str(id), "--cluster", "bench"),
-                    *("--directory", str(directory / str(id)), "--dynamodb", f"127.0.0.1:{ports[id]}", *options),
+                    *("--directory", str(directory / str(id)), "--dynamodb", f"127.0.0.1:{ports[id]}", *flags),
                     *(
                         part
                         for one in ids
@@ -288,22 +290,19 @@ def slope(port: int) -> list[float]:
 
 def main() -> None:
     """Measure and print a table."""
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = options.parser(__doc__)
     arguments.add_argument("--seconds", type=int, default=3, help="of each round")
     arguments.add_argument("--rounds", type=int, default=3)
     arguments.add_argument("--items", type=int, default=10_000)
     arguments.add_argument("--json", type=Path, help="where the figures go besides")
     arguments.add_argument("--partition", action="store_true", help="also fill one partition with 100 000 items")
-    asked = arguments.parse_args()
+    asked = options.parse(arguments, seconds=1, rounds=1, items=100)
     if shutil.which("wrk") is None:
         sys.exit("wrk is needed")
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-bench-")))
-        peers = [
-            peer
-            for started in (members(directory), dynalite(), moto())
-            if (peer := stack.enter_context(started)) is not None
-        ]
+        servers = [members(directory)] if asked.quick else [members(directory), dynalite(), moto()]
+        peers = [peer for started in servers if (peer := stack.enter_context(started)) is not None]
         for peer in peers:
             fill(peer.port, asked.items)
         figures: dict[str, dict[str, list[Figure]]] = {name: {peer.name: [] for peer in peers} for name in LOADS}

@@ -11,12 +11,11 @@ beginning at another member, and a reader at each member. The leader is, in turn
 Before each turn the cluster is whole: all members follow, none is behind, and a member that was started again has
 waited out the promise that it may have made before its restart. The instants of kills do not follow the heartbeats.
 
-Exit status 1: a goal was missed.
+Exit status 1: a goal was missed. `--quick` has too few turns to be judged.
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 import random
@@ -28,6 +27,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import options
 from observers import MEMBER_DOWN_S, LeaseReader, Panel, Writer, spread
 
 from tenure._core.clock import now_ns
@@ -218,14 +218,14 @@ def judge(found: dict[str, list[dict[str, Any]]]) -> list[dict[str, Any]]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser = options.parser(__doc__)
     parser.add_argument("--kills", type=int, default=50)
     parser.add_argument("--stops", type=int, default=None, help="as many as kills if not given")
     parser.add_argument("--transfers", type=int, default=None, help="as many as kills if not given")
     parser.add_argument("--seed", type=int, default=1, help="for the moments and the targets")
     parser.add_argument("--json", type=Path, help="write every turn and the rows here")
     parser.add_argument("--directory", type=Path, help="where the members live; a temporary folder if not given")
-    arguments = parser.parse_args()
+    arguments = options.parse(parser, kills=1)
     turns = {"kill": arguments.kills}
     turns["stop"] = arguments.kills if arguments.stops is None else arguments.stops
     turns["transfer"] = arguments.kills if arguments.transfers is None else arguments.transfers
@@ -246,7 +246,7 @@ def main() -> int:
         )
     if arguments.json is not None:
         arguments.json.write_text(json.dumps({"turns": found, "rows": rows}, indent=1), encoding="utf-8")
-    return 0 if all(row["met"] for row in rows) else 1
+    return 0 if arguments.quick or all(row["met"] for row in rows) else 1
 
 
 if __name__ == "__main__":

@@ -11,23 +11,14 @@ import time
 from collections.abc import Callable
 from statistics import median
 
+import options
+
 from tenure._bench import load
+from tenure._bench.suite import held_fence
 from tenure._bench.timing import call_ns
-from tenure._core import clock
-from tenure._core.applied_index import AppliedIndex
-from tenure._core.fence import Fence
-from tenure._core.lease import Lease
 
 PYTHON_GOAL = 0.9
 COMPILED_GOAL = 1.15
-
-
-def held_fence() -> Fence:
-    """A fence under a lease that outlasts any benchmark."""
-    lease, applied = Lease(), AppliedIndex()
-    lease.extend(clock.now_ns() + 10**13, lease.generation)
-    applied.publish(1_000_000)
-    return Fence(lease, applied)
 
 
 def interleaved(candidates: dict[str, Callable[[], float]], rounds: int) -> dict[str, float]:
@@ -42,7 +33,7 @@ def interleaved(candidates: dict[str, Callable[[], float]], rounds: int) -> dict
 def measure(rounds: int = 401, count: int = 2_000) -> dict[str, float]:
     """Median nanoseconds of each candidate, and the two ratios."""
     checked = held_fence()
-    assert checked.try_lease_read() == 1_000_000
+    assert checked.try_lease_read() is not None
     read = checked.try_lease_read
     found = interleaved(
         {
@@ -59,7 +50,7 @@ def measure(rounds: int = 401, count: int = 2_000) -> dict[str, float]:
 
 
 def main() -> None:
-    found = measure()
+    found = measure(rounds=3) if options.is_quick(__doc__) else measure()
     for name, value in found.items():
         if name.endswith("ratio"):
             goal = PYTHON_GOAL if name.startswith("Python") else COMPILED_GOAL

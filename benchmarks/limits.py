@@ -15,6 +15,8 @@ import time
 import timeit
 from dataclasses import dataclass
 
+import options
+
 import tenure
 from tenure.coordinator.store import free_addresses
 
@@ -36,7 +38,7 @@ async def mean_us(request, keys, seconds):
     return elapsed / count * 1e6
 
 
-async def measure(name, store):
+async def measure(name, store, seconds):
     flags = await store.aio.settings("flags/", Flags)
 
     async def bare(key):
@@ -55,8 +57,8 @@ async def measure(name, store):
         ("1,000 keys, asyncio", awaiting, thousand),
         ("always a new key", blocking, map(str, itertools.count())),
     ]:
-        without = await mean_us(bare, keys, 0.2)
-        added = statistics.median([await mean_us(request, keys, 0.5) for _ in range(5)]) - without
+        without = await mean_us(bare, keys, 0.4 * seconds)
+        added = statistics.median([await mean_us(request, keys, seconds) for _ in range(5)]) - without
         print(f"{name:9} {case:20} +{added:5.2f} us  {'within' if added <= GOAL_US else 'above'} the goal")
 
 
@@ -72,7 +74,7 @@ def run_members(directory, ids, group, redis, ready, over):
         over.wait()
 
 
-def measure_kind(kind):
+def measure_kind(kind, seconds):
     group, redis = {"cluster": "shop", "members": free_addresses((1, 2, 3))}, free_addresses((1, 2, 3))
     context = multiprocessing.get_context("spawn")
     ready, over = context.Event(), context.Event()
@@ -92,13 +94,14 @@ def measure_kind(kind):
             with store:
                 if kind != "connect" and store.engine.wait_for_leader() == 3:
                     store.engine.transfer_leadership(1)
-                asyncio.run(measure(kind, store))
+                asyncio.run(measure(kind, store, seconds))
         finally:
             over.set()
             others.join()
 
 
 if __name__ == "__main__":
+    seconds = 0.01 if options.is_quick(__doc__) else 0.5
     print(f"time.monotonic_ns() takes {min(timeit.repeat(time.monotonic_ns, number=10**5)) * 1e4:.0f} ns here")
     for kind in ("follower", "shared", "connect"):
-        measure_kind(kind)
+        measure_kind(kind, seconds)

@@ -11,12 +11,11 @@ two parts, each over three `tenure serve` processes on this machine, with real s
   longer has what it lacks; then it is started again, and catches up by a snapshot while writes and lease reads go on.
   The leader's latencies before it came back, while it caught up, and afterwards, side by side.
 
-Exit status 1: something grew, or the laggard did not catch up by a snapshot.
+Exit status 1: something grew, or the laggard did not catch up by a snapshot. `--quick` is too short to be judged.
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 import sys
@@ -28,6 +27,7 @@ from pathlib import Path
 from statistics import linear_regression, median
 from typing import Any
 
+import options
 from observers import Bulk, LeaseReader, Panel, Writer, spread
 
 from tenure._core.clock import now_ns
@@ -278,7 +278,7 @@ def picture(samples: list[dict[str, Any]], path: Path) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser = options.parser(__doc__)
     parser.add_argument("--snapshots", type=int, default=Plan.snapshots)
     parser.add_argument("--every", type=int, default=Plan.snapshot_every, help="entries between two of them")
     parser.add_argument("--minutes", type=float, default=Plan.limit_s / 60, help="limit of the first part")
@@ -287,7 +287,7 @@ def main() -> int:
     parser.add_argument("--only", choices=["log", "laggard"], help="one part only")
     parser.add_argument("--json", type=Path, help="write samples and rows here")
     parser.add_argument("--plot", type=Path, help="draw memory and disk over snapshots into this file")
-    arguments = parser.parse_args()
+    arguments = options.parse(parser, snapshots=100, every=20, laggard_keys=5_000, window=0.5)
     plan = Plan(
         snapshots=arguments.snapshots,
         snapshot_every=arguments.every,
@@ -295,6 +295,8 @@ def main() -> int:
         laggard_keys=arguments.laggard_keys,
         window_s=arguments.window,
     )
+    if arguments.quick:
+        plan.sample_s, plan.laggard_every = 0.05, 500
     found: dict[str, Any] = {}
     for name, part in (("log", long_log), ("laggard", laggard)):
         if arguments.only in (None, name):
@@ -308,7 +310,7 @@ def main() -> int:
     for problem in problems:
         print("PROBLEM", problem)
     print("bounded" if not problems else "NOT as it should be")
-    return 1 if problems else 0
+    return 1 if problems and not arguments.quick else 0
 
 
 if __name__ == "__main__":

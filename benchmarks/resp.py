@@ -8,10 +8,8 @@ ratios. Every GET on the member's side is counted as a lease hit, or the run say
 
 from __future__ import annotations
 
-import argparse
 import json
 import shutil
-import socket
 import statistics
 import subprocess
 import sys
@@ -19,19 +17,17 @@ import tempfile
 import time
 from pathlib import Path
 
+import options
+
+from tenure.engine.ports import reserved_ports
+
 CLUSTER_ID = b"resp-benchmark--"
 CASES = {
-    "GET -c 50": (["-c", "50", "-t", "get", "-n", "100000"], 0.9),
-    "GET -c 50 -P 16": (["-c", "50", "-P", "16", "-t", "get", "-n", "500000"], 0.6),
-    "SET -c 50": (["-c", "50", "-t", "set", "-n", "50000"], None),
-    "SET -c 50 -P 16": (["-c", "50", "-P", "16", "-t", "set", "-n", "200000"], None),
+    "GET -c 50": (["-c", "50", "-t", "get"], 100_000, 0.9),
+    "GET -c 50 -P 16": (["-c", "50", "-P", "16", "-t", "get"], 500_000, 0.6),
+    "SET -c 50": (["-c", "50", "-t", "set"], 50_000, None),
+    "SET -c 50 -P 16": (["-c", "50", "-P", "16", "-t", "set"], 200_000, None),
 }
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def member(arguments: dict) -> None:
@@ -76,9 +72,9 @@ class Process:
         self.process.wait()
 
 
-def requests_per_second(port: int, arguments: list[str]) -> float:
+def requests_per_second(port: int, arguments: list[str], requests: float) -> float:
     done = subprocess.run(
-        ["redis-benchmark", "-p", str(port), "-r", "100000", "-d", "64", "--csv", *arguments],
+        ["redis-benchmark", "-p", str(port), "-r", "100000", "-d", "64", "-n", f"{requests:.0f}", "--csv", *arguments],
         capture_output=True, text=True, check=True,
     )  # fmt: skip
     return float(done.stdout.splitlines()[1].split('"')[3])
@@ -99,24 +95,24 @@ def parse_cost() -> float:
 
 
 def main() -> None:
-    options = argparse.ArgumentParser()
-    options.add_argument("--member")
-    options.add_argument("--members", type=int, default=3)
-    options.add_argument("--rounds", type=int, default=5)
-    options.add_argument("--fsync", action="store_true")
-    options.add_argument("--io-threads", type=int, default=0)
-    given = options.parse_args()
+    parser = options.parser(__doc__)
+    parser.add_argument("--member")
+    parser.add_argument("--members", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--fsync", action="store_true")
+    parser.add_argument("--io-threads", type=int, default=0)
+    given = options.parse(parser, rounds=1)
+    share = 0.02 if given.quick else 1
     if given.member:
         member(json.loads(given.member))
         return
     if shutil.which("redis-benchmark") is None or shutil.which("redis-server") is None:
         sys.exit("redis-server and redis-benchmark are needed")
     print(f"parse and make Python objects of a GET: {parse_cost():.0f} ns")
-    with tempfile.TemporaryDirectory() as directory:
-        ports = {id: free_port() for id in range(1, given.members + 1)}
+    with tempfile.TemporaryDirectory() as directory, reserved_ports(given.members + 1) as (theirs, *reserved):
+        ports = dict(enumerate(reserved, 1))
         common = {"ports": ports, "fsync": given.fsync, "io_threads": given.io_threads}
         members = [Process(directory=f"{directory}/{id}", id=id, **common) for id in ports]
-        theirs = free_port()
         server = subprocess.Popen(
             ["redis-server", "--port", str(theirs), "--save", "", "--appendonly", "no"],
             stdout=subprocess.DEVNULL, cwd=directory,
@@ -125,16 +121,18 @@ def main() -> None:
             while not (leaders := [m for m in members if m.ask()["leads"]]):
                 time.sleep(0.05)
             for port in (leaders[0].port, theirs):
-                requests_per_second(port, ["-t", "set", "-n", "200000", "-P", "16"])
+                requests_per_second(port, ["-t", "set", "-P", "16"], 200_000 * share)
             results = {name: [] for name in CASES}
             for _ in range(given.rounds):
-                for name, (arguments, _goal) in CASES.items():
-                    pair = [requests_per_second(port, arguments) for port in (leaders[0].port, theirs)]
+                for name, (arguments, requests, _goal) in CASES.items():
+                    pair = [
+                        requests_per_second(port, arguments, requests * share) for port in (leaders[0].port, theirs)
+                    ]
                     results[name].append(pair)
             for name, pairs in results.items():
                 ratio = statistics.median(a / b for a, b in pairs)
                 ours, his = (statistics.median(column) for column in zip(*pairs, strict=True))
-                goal = CASES[name][1]
+                goal = CASES[name][2]
                 verdict = "" if goal is None else f"  goal {goal}: {'met' if ratio >= goal else 'MISSED'}"
                 print(f"{name:18} {ours:10.0f}/s  redis-server {his:10.0f}/s  ratio {ratio:.2f}{verdict}")
             counts = leaders[0].ask()

@@ -8,13 +8,14 @@ as the log is. Rounds of all three are interleaved, medians and means compared. 
 
 from __future__ import annotations
 
-import argparse
 import os
 import tempfile
 import time
 from pathlib import Path
 from statistics import mean, median
 from typing import Protocol
+
+import options
 
 from tenure._storage.wal import WriteAheadLog
 
@@ -70,10 +71,10 @@ class Bare:
 
 def main() -> None:
     """Measure and print."""
-    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser = options.parser(__doc__)
     parser.add_argument("--directory", help="where to write; the default is the directory for temporary files")
     parser.add_argument("--rounds", type=int, default=600)
-    arguments = parser.parse_args()
+    arguments = options.parse(parser, rounds=5)
     print(f"{'batch':8} {'log us':>8} {'preallocated us':>16} {'written us':>11} {'log/preallocated':>17} {'means':>6}")
     for name, size in SIZES.items():
         with tempfile.TemporaryDirectory(dir=arguments.directory) as place:

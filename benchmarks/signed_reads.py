@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
+import options
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
@@ -46,16 +47,17 @@ def prepare(port: int, script: Path) -> None:
 
 
 def main() -> None:
+    count = 1 if options.is_quick(__doc__) else TURNS
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-bench-")))
         keys = folder / "keys"
         keys.touch(0o600)
         keys.write_text(f"[default]\naws_access_key_id={KEY.access_key}\naws_secret_access_key={KEY.secret_key}\n")
         loads = []
-        for name, options in (("checked", ["--dynamodb-keys-file", str(keys)]), ("unchecked", [])):
-            loads.append((stack.enter_context(members(folder / name, *options)).port, folder / f"{name}.lua"))
+        for name, flags in (("checked", ["--dynamodb-keys-file", str(keys)]), ("unchecked", [])):
+            loads.append((stack.enter_context(members(folder / name, *flags)).port, folder / f"{name}.lua"))
             prepare(*loads[-1])
-        turns = [[run_wrk(port, script, CONNECTIONS, 1).rate for port, script in loads] for _ in range(TURNS)]
+        turns = [[run_wrk(port, script, CONNECTIONS, 1).rate for port, script in loads] for _ in range(count)]
     checked, unchecked = map(median, zip(*turns, strict=True))
     ratio = median(one / other for one, other in turns)
     print(f"GetItem a second: {checked:,.0f} with the check, {unchecked:,.0f} without; ratio {ratio:.2f}")

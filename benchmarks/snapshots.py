@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
+
+import options
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
@@ -21,7 +22,6 @@ from tenure.engine import NativeEngine, State
 from tenure.engine.ports import free_ports
 
 CLUSTER_ID = bytes(16)
-KEYS = 300_000
 
 
 def cluster(folder: Path, size: int, config: Config) -> tuple[list[NativeEngine], list[KeyValueMachine]]:
@@ -86,10 +86,10 @@ def bounds(writes: int) -> None:
             engine.close()
 
 
-def latencies(engine: NativeEngine, count: int, first: int) -> list[float]:
+def latencies(engine: NativeEngine, count: int, first: int, keys: int) -> list[float]:
     spent = []
     for number in range(first, first + count):
-        command = encode((b"SET", b"key%06d" % (number * 7919 % KEYS), bytes(200)))
+        command = encode((b"SET", b"key%06d" % (number * 7919 % keys), bytes(200)))
         began = time.perf_counter_ns()
         engine.propose(command, timeout=30)
         spent.append((time.perf_counter_ns() - began) / 1e3)
@@ -105,22 +105,22 @@ def tell(name: str, spent: list[float]) -> None:
     )
 
 
-def pauses() -> None:
+def pauses(keys: int, writes: int) -> None:
     with tempfile.TemporaryDirectory(dir=".") as name:
         engines, _ = cluster(Path(name) / "with", 1, Config(snapshot_every=20))
         others, _ = cluster(Path(name) / "without", 1, Config(snapshot_every=0))
         for engine in (leader_of(engines), leader_of(others)):
-            for begin in range(0, KEYS, 1000):
+            for begin in range(0, keys, 1000):
                 pairs = [word for n in range(begin, begin + 1000) for word in (b"key%06d" % n, bytes(200))]
                 engine.propose(encode((b"MSET", *pairs)), timeout=30)
         with_dump: list[float] = []
         without: list[float] = []
         for round_ in range(6):
-            without += latencies(others[0], 1000, 1 + 1000 * round_)
-            with_dump += latencies(engines[0], 1000, 1 + 1000 * round_)
+            without += latencies(others[0], writes, 1 + writes * round_, keys)
+            with_dump += latencies(engines[0], writes, 1 + writes * round_, keys)
         counters = engines[0].status().counters
         print(
-            f"one caller's durable writes, {KEYS} keys; a dump of {counters['snapshot_bytes'] / 1e6:.0f} MB takes "
+            f"one caller's durable writes, {keys} keys; a dump of {counters['snapshot_bytes'] / 1e6:.0f} MB takes "
             f"{counters['snapshot_ns'] / 1e6:.0f} ms, {counters['snapshots']} were taken"
         )
         tell("no dump", without)
@@ -131,5 +131,8 @@ def pauses() -> None:
 
 
 if __name__ == "__main__":
-    bounds(int(sys.argv[1]) if len(sys.argv) > 1 else 200_000)
-    pauses()
+    parser = options.parser(__doc__)
+    parser.add_argument("writes", type=int, nargs="?", default=200_000, help="of the first part")
+    asked = options.parse(parser, writes=2_000)
+    bounds(asked.writes)
+    pauses(*((3_000, 20) if asked.quick else (300_000, 1_000)))

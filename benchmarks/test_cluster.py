@@ -1,8 +1,8 @@
-"""A live cluster under pytest-benchmark, compared with the skeleton.
+"""A live cluster under pytest-benchmark: lease reads beside ReadIndex, `get` beside both, and writes.
 
-Run `pytest benchmarks/test_cluster.py --benchmark-group-by=group`. The leader is a member in this process, its
-followers are processes of their own. `tenure bench` measures the same in interleaved rounds and judges it; this file is
-for studying one operation, comparing runs and profiling.
+Run `make microbenchmarks`. One member is in this process, the other two are processes of their own. `tenure bench`
+measures the same in alternating rounds and judges it; this file is for studying one operation, comparing runs and
+profiling.
 """
 
 from __future__ import annotations
@@ -16,35 +16,63 @@ from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE
-from tenure._redis.codec import encode
-from tenure.engine.ports import free_ports
+from tenure.engine.ports import reserved_ports
 
 PAYLOAD = 64
+KEY, VALUE = b"flag", b"v" * PAYLOAD
+LIMIT_S = 30
+
+
+def read(label: str):
+    """Puts a case into the table of reads, and under this label into the plot."""
+    return lambda case: pytest.mark.benchmark(group="reads")(pytest.mark.plotted(label)(case))
 
 
 @pytest.fixture(scope="module")
-def leader(tmp_path_factory):
-    place = tmp_path_factory.mktemp("members")
-    cluster_id = os.urandom(16)
-    members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
-    remotes = [
-        Remote(f"member-{id}", LiveMember, str(place / str(id)), cluster_id, id, members, PAYLOAD) for id in (2, 3)
-    ]
-    local = None
-    try:
-        local = LiveMember(str(place / "1"), cluster_id, 1, members, PAYLOAD)
-        deadline = time.monotonic() + 20
-        while not local.leads():
-            assert time.monotonic() < deadline, "member 1 does not lead"
-            for remote in remotes:
-                if remote.call("leads"):
-                    remote.call("hand_over", 1)
-            time.sleep(0.05)
-        yield local
-    finally:
-        if local is not None:
-            local.close()
-        close_all(remotes)
+def members(tmp_path_factory):
+    """Member 1, and the processes of the others."""
+    place, cluster_id = tmp_path_factory.mktemp("members"), os.urandom(16)
+    with reserved_ports(3) as ports:
+        addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
+        arguments = {id: (str(place / str(id)), cluster_id, id, addresses, PAYLOAD) for id in addresses}
+        others = [Remote(f"member-{id}", LiveMember, *arguments[id]) for id in (2, 3)]
+        try:
+            local = LiveMember(*arguments[1])
+            try:
+                local.coordinator.kv.set(KEY, VALUE, timeout=LIMIT_S)
+                yield local, others
+            finally:
+                local.close()
+        finally:
+            close_all(others)
+
+
+def arrange(members, *, leads: bool) -> LiveMember:
+    """Hand leadership over until member 1 has the wanted role, under a leader with a lease."""
+    local, others = members
+    deadline = time.monotonic() + LIMIT_S
+    while time.monotonic() < deadline:
+        if local.leads():
+            if leads:
+                return local
+            local.hand_over(2)
+        for other in others:
+            if other.call("leads"):
+                if not leads:
+                    return local
+                other.call("hand_over", 1)
+        time.sleep(0.02)
+    pytest.fail(f"member 1 did not become {'the leader' if leads else 'a follower'} within {LIMIT_S} s")
+
+
+@pytest.fixture
+def leader(members):
+    return arrange(members, leads=True)
+
+
+@pytest.fixture
+def follower(members):
+    return arrange(members, leads=False)
 
 
 @pytest.fixture(scope="module")
@@ -66,39 +94,56 @@ def bare(tmp_path_factory):
         close_all(remotes)
 
 
-@pytest.mark.benchmark(group="lease")
+@read("lease read")
 def test_lease_read(benchmark, leader):
     assert benchmark(leader.engine.lease_read) > 0
 
 
-@pytest.mark.benchmark(group="lease")
+@read("get, leader")
+def test_get_on_the_leader(benchmark, leader):
+    assert benchmark(leader.coordinator.kv.get, KEY) == VALUE
+
+
+@read("ReadIndex")
+def test_linearizable_read_by_read_index(benchmark, leader):
+    assert benchmark(leader.engine.linearizable_read) > 0
+
+
+@read("get, follower")
+def test_get_on_a_follower(benchmark, follower):
+    assert benchmark(follower.coordinator.kv.get, KEY) == VALUE
+
+
+@pytest.mark.benchmark(group="reads")
+def test_get_with_max_age_on_a_follower(benchmark, follower):
+    assert benchmark(follower.coordinator.kv.get, KEY, max_age=0.5) == VALUE
+
+
+@pytest.mark.benchmark(group="reads")
 def test_clock_reading(benchmark):
     assert benchmark(time.monotonic_ns) > 0
 
 
-@pytest.mark.benchmark(group="quorum round")
-def test_linearizable_read(benchmark, leader):
-    assert benchmark(leader.engine.linearizable_read) > 0
-
-
-@pytest.mark.benchmark(group="quorum round")
-def test_skeleton_of_a_quorum_round(benchmark, bare):
+@pytest.mark.benchmark(group="reads")
+def test_skeleton_of_read_index(benchmark, bare):
     assert len(benchmark(bare.measure, READ, 1)) == 1
 
 
-@pytest.mark.benchmark(group="durable write")
+@pytest.mark.benchmark(group="writes")
+@pytest.mark.plotted("durable write")
 def test_durable_write(benchmark, leader):
-    commands = [encode((b"SET", b"key:%012d" % (i * 7919 % KEY_SPACE), b"v" * PAYLOAD)) for i in range(512)]
-    turn = iter(range(10**9))
-    assert benchmark(lambda: leader.engine.propose(commands[next(turn) % 512])).index > 0
+    keys = [b"key:%012d" % (i * 7919 % KEY_SPACE) for i in range(512)]
+    store, turn = leader.coordinator.kv, iter(range(10**9))
+    benchmark(lambda: store.set(keys[next(turn) % 512], VALUE))
+    assert store.get(keys[0]) == VALUE
 
 
-@pytest.mark.benchmark(group="durable write")
+@pytest.mark.benchmark(group="writes")
 def test_skeleton_of_a_durable_write(benchmark, bare):
     assert len(benchmark(bare.measure, WRITE, 1)) == 1
 
 
-@pytest.mark.benchmark(group="64 durable writes, 64 callers")
+@pytest.mark.benchmark(group="64 callers that write for 20 ms")
 def test_durable_writes_of_many_callers(benchmark, leader):
     outcome = benchmark(leader.saturate, 64, 0.02)
     assert not outcome["failed"]

@@ -5,11 +5,19 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+import pytest
+
 sys.path.insert(0, str(Path(__file__).parent))
 
 import fence as bench
 
 ATTEMPTS = 5
+
+
+@pytest.fixture(autouse=True)
+def only_with_timing(request: pytest.FixtureRequest) -> None:
+    if request.config.getoption("benchmark_disable"):
+        pytest.skip("it judges speed, and --benchmark-disable asks for no timing")
 
 
 def best(name: str) -> float:

@@ -7,12 +7,13 @@ from Python as the log is. Rounds of all candidates are interleaved, and medians
 
 from __future__ import annotations
 
-import argparse
 import os
 import tempfile
 import time
 from pathlib import Path
 from statistics import median
+
+import options
 
 from tenure._storage.wal import WriteAheadLog
 
@@ -76,10 +77,10 @@ def measure(directory, count, size, *, sync, rounds):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser = options.parser(__doc__)
     parser.add_argument("--directory", help="where to write; the default is the directory for temporary files")
     parser.add_argument("--rounds", type=int, default=800)
-    arguments = parser.parse_args()
+    arguments = options.parse(parser, rounds=5)
     print(f"{'batch':22} {'fsync':6} {'bytes':>8} {'flushes/s':>10} {'MB/s':>8} {'bare/s':>10} {'ratio':>7}")
     for name, (count, size) in SHAPES.items():
         for sync in (True, False):

@@ -1,7 +1,7 @@
 """Requests a second of a gunicorn service (three instances, four workers each), with and without a flag read in each.
 
-Run `python -m benchmarks.web_service` from the repository's root; it needs gunicorn and wrk. The routes take turns, and
-all instances are loaded at once. The goal: a read with `max_age` costs at most 5 % of the requests.
+Run `python benchmarks/web_service.py`; it needs gunicorn and wrk. The routes take turns, and all instances are loaded
+at once. The goal: a read with `max_age` costs at most 5 % of the requests.
 """
 
 from __future__ import annotations
@@ -14,6 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # the service is that of the fault tests
+
+import options
 from tests.faults.web_service import WORKERS, web_service
 
 ROUTES = {"/plain": "no read", "/flag": "get(max_age=0.5)", "/exact": "get()"}
@@ -29,7 +32,7 @@ def requests_per_s(url: str) -> float:
     return float(rate[1])
 
 
-def main(rounds: int = 9) -> None:
+def main(rounds: int) -> None:
     """Print the median of the rounds for each route."""
     rates: dict[str, list[float]] = {route: [] for route in ROUTES}
     with tempfile.TemporaryDirectory() as folder, web_service(Path(folder)) as instances, ThreadPoolExecutor(3) as pool:
@@ -43,4 +46,6 @@ def main(rounds: int = 9) -> None:
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    parser = options.parser(__doc__)
+    parser.add_argument("rounds", type=int, nargs="?", default=9)
+    main(options.parse(parser, rounds=1).rounds)

@@ -19,6 +19,7 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from libc.string cimport memset
 
+cimport tenure.capi as capi
 from tenure._core.blob cimport Blob, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport EVALUATION_DONE, MOST_TOGETHER, Committed
@@ -418,6 +419,27 @@ def fence_loop_ns(Fence checked not None, int64_t count) -> tuple[int, int]:
             held += fence(checked.lease, checked.applied) >= 0
         end_ns = clock_monotonic_ns()
     return end_ns - begin_ns, held
+
+
+def get_loop_ns(store, bytes key not None, int64_t count) -> int:
+    """Nanoseconds for `count` reads of a small value through the C interface. Those that must ask are included."""
+    cdef char value[256]
+    cdef const char* name = key
+    cdef size_t name_size = len(key)
+    cdef int64_t _i, begin_ns, end_ns
+    capi.tenure_import()
+    cdef capi.tenure_fence* handle = capi.tenure_fence_from_object(store)
+    try:
+        with nogil:
+            begin_ns = clock_monotonic_ns()
+            for _i in range(count):
+                if capi.tenure_fence_try_get(handle, name, name_size, 0, value, sizeof(value)) == capi.TENURE_ASK:
+                    with gil:
+                        store.get(key)
+            end_ns = clock_monotonic_ns()
+    finally:
+        capi.tenure_fence_release(handle)
+    return end_ns - begin_ns
 
 
 def clock_loop_ns(int64_t count) -> tuple[int, int]:

@@ -44,9 +44,9 @@ class LiveMember:
         member_id: int,
         members: dict[int, str],
         payload_bytes: int,
-        secret_file: str | None,
-        groups: int,
-        busy_poll_s: float | None,
+        secret_file: str | None = None,
+        groups: int = 1,
+        busy_poll_s: float | None = None,
     ) -> None:
         logging.getLogger("tenure").setLevel(logging.ERROR)  # that a leader is stopped at the end is no news here
         self.machine = KeyValueMachine()
@@ -101,6 +101,19 @@ class LiveMember:
         if self.engine.try_lease_read() is None:
             raise RuntimeError("the lease lapsed while it was measured")
         return [median(each) for each in found]
+
+    def c_interface_rounds(self, rounds: int, count: int) -> tuple[float, float]:
+        """Median nanoseconds of a read through the C interface and of `kv.get`, alternating."""
+        store = self.coordinator.kv
+        get = partial(store.get, b"flag")
+        found = [(load.get_loop_ns(store, b"flag", count) / count, call_ns(get, count)) for _ in range(rounds)]
+        return median(compiled for compiled, _ in found), median(python for _, python in found)
+
+    def follower_gets(self, count: int) -> tuple[array[int], float]:
+        """Nanoseconds of each of `count` plain reads, and the mean of reads with `max_age`."""
+        get = partial(self.coordinator.kv.get, b"flag")
+        recent = partial(get, max_age=0.5)
+        return each_call_ns(get, count), median(call_ns(recent, count) for _ in range(11))
 
     def lease_reads(self, count: int) -> array[int]:
         """Nanoseconds of each of `count` lease reads from Python."""
@@ -232,6 +245,10 @@ class LiveCluster:
     def on_leader(self, method: str, *arguments: Any) -> Any:
         """Call a method of the leader's `LiveMember`."""
         return self.members[self.leader_id].call(method, *arguments)
+
+    def on_follower(self, method: str, *arguments: Any) -> Any:
+        """Call a method of one follower's `LiveMember`."""
+        return self.members[min(self.members.keys() - {self.leader_id})].call(method, *arguments)
 
     def on_all(self, method: str, *arguments: Any) -> list[Any]:
         """Call a method of every member, one after the other."""

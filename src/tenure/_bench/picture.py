@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MissingMatplotlib", "write_html", "write_png"]
 
-COLOURS = ("#0f766e", "#4f46e5", "#c2410c")
+COLOURS = ("#0f766e", "#4f46e5", "#c2410c", "#a21caf", "#0369a1")
 BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
@@ -92,7 +92,7 @@ def subtitle() -> str:
 # ---------------------------------------------------------------------------------------------------------------- PNG
 
 
-def write_png(shapes: Sequence[Shape], path: Path) -> None:
+def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> None:
     """Draw the distributions.
 
     Raises:
@@ -102,7 +102,7 @@ def write_png(shapes: Sequence[Shape], path: Path) -> None:
         from matplotlib.backends.backend_agg import FigureCanvasAgg
         from matplotlib.figure import Figure
     except ModuleNotFoundError as error:
-        raise MissingMatplotlib("the picture needs the extra `bench`: pip install 'tenure[bench]'") from error
+        raise MissingMatplotlib("the picture needs the extra `bench`: pip install matplotlib") from error
     low, high = decades(shapes)
     figure = Figure(figsize=(11, 8.2), dpi=150, facecolor="white")
     FigureCanvasAgg(figure)
@@ -110,7 +110,7 @@ def write_png(shapes: Sequence[Shape], path: Path) -> None:
     figure.subplots_adjust(left=0.135, right=0.965, top=0.85, bottom=0.065)
     figure.text(0.03, 0.955, "How long a call takes", fontsize=17, fontweight="bold", color=INK)
     figure.text(0.03, 0.925, subtitle(), fontsize=10, color=MUTED)
-    draw_densities(upper, shapes, low, high)
+    draw_densities(upper, shapes, low, high, caption)
     draw_tails(lower, shapes, low, high)
     figure.savefig(path)
 
@@ -129,7 +129,7 @@ def tidy(axes: Any) -> None:
     axes.set_axisbelow(True)
 
 
-def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
+def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, caption: str) -> None:
     axes.set_xscale("log")
     for row, (shape, colour) in enumerate(zip(reversed(shapes), reversed(COLOURS[: len(shapes)]), strict=True)):
         points = density(shape.nanoseconds, low, high)
@@ -166,7 +166,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> N
     axes.set_yticks([])
     axes.grid(axis="x", color=GRID, linewidth=0.8)
     label_decades(axes.xaxis, low, high)
-    axes.set_title(DENSITIES, fontsize=9.5, color=MUTED, loc="left")
+    axes.set_title(caption, fontsize=9.5, color=MUTED, loc="left")
     tidy(axes)
 
 

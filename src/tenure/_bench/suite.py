@@ -169,6 +169,16 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     report.shapes.append(Shape("lease read", list(each)))
 
 
+def measure_other_reads(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
+    """Reads of a key through the C interface, and on a follower."""
+    compiled, get = live.on_leader("c_interface_rounds", effort.fence_rounds, 1_000)
+    yield Finding("read through the C interface", compiled, "ns", get, "kv.get()", ratio_at_most(0.6))
+    each, recent = live.on_follower("follower_gets", 10 * effort.reads)
+    samples = summarize(each)
+    yield Finding("kv.get(), follower, p50", samples.p50 / 1e3, "us", samples=samples)
+    yield Finding("kv.get(max_age=0.5), follower", recent, "ns")
+
+
 def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """As many durable writes as 64 compiled callers get through."""
     live.on_leader("saturate", CALLERS, 0.1)
@@ -367,6 +377,7 @@ def run(
             idle = measure_idle(live, effort)
             tell("lease reads", 0.28)
             measure_lease(live, effort, report)
+            report.findings.extend(measure_other_reads(live, effort))
             bare = BareCluster(Path(place), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))

@@ -108,6 +108,7 @@ def test_what_is_measured(findings):
         "apply loop, native machine", "apply loop, entries that come singly", "memory overhead a key",
         "idle, three members",
         "transaction over one key", "a change until its watcher has it", "listing, each key", "kv.get(), live leader",
+        "read through the C interface", "kv.get(), follower, p50", "kv.get(max_age=0.5), follower",
     ):  # fmt: skip
         assert part in names
 
@@ -168,5 +169,5 @@ def test_a_missing_extra_gets_a_sentence(tmp_path):
     path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH", ""))))
     done = tenure("bench", "--plot", str(tmp_path / "p"), env={"PYTHONPATH": path})
     assert done.returncode == 69
-    assert "tenure[bench]" in done.stderr
+    assert "pip install matplotlib" in done.stderr
     assert "Traceback" not in done.stderr

@@ -1,0 +1,74 @@
+"""Everything in `benchmarks/` still runs. Speed is not judged."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from compiled_sources import ROOT
+
+pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.uninstrumented, pytest.mark.timeout(240)]
+
+FOLDER = ROOT / "benchmarks"
+NO_SCRIPTS = {"conftest", "observers", "options"}
+SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
+# The last thing that each one prints, with its figure.
+ENDS = {
+    "apply": r"get of one key, Python, ns +\d",
+    "attached": r"holder killed, leader of three +\d",
+    "checker": r"very high: .* \d",
+    "codec": r"append, 100 entries of 64 B +\d",
+    "dynamodb": r"GetItem, one client +[1-9]",
+    "failover": r"transfer +slowest_client +1 +\d",
+    "fence": r"compiled ratio +\d",
+    "limits": r"connect +always a new key +\+ *-?\d",
+    "long_log": r"^(bounded|NOT as it should be)$",
+    "resp": r"lease hits [1-9]",
+    "segments": r"60 KiB +\d",
+    "signed_reads": r"GetItem a second: [1-9]",
+    "snapshots": r"with dumps: p50 \d",
+    "wal": r"64 entries of 1 KiB +off +\d",
+    "web_service": r"get\(\) +[1-9]",
+}
+NEEDS = {"dynamodb": "wrk", "signed_reads": "wrk", "web_service": "wrk", "resp": "redis-benchmark"}
+# These count on a leader that stays, or on answers within a limit.
+DISTURBED_BY_LOAD = {"attached", "failover", "limits", "long_log", "resp", "snapshots", "web_service"}
+
+
+def run(*arguments, cwd):
+    done = subprocess.run([sys.executable, *arguments], cwd=cwd, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.alone if name in DISTURBED_BY_LOAD else ()) for name in SCRIPTS]
+)
+def test_a_script_has_a_quick_mode(name, tmp_path):
+    if name in NEEDS and not shutil.which(NEEDS[name]):
+        pytest.skip(f"needs {NEEDS[name]}")
+    assert re.search(ENDS[name], run(FOLDER / f"{name}.py", "--quick", cwd=tmp_path), re.MULTILINE)
+
+
+@pytest.mark.alone
+def test_the_microbenchmarks_run_without_timing(tmp_path):
+    printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
+    assert re.search(r"\b10 passed, 2 skipped\b", printed), printed
+
+
+@pytest.mark.alone
+def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
+    arguments = ["--benchmark-max-time=0.02", "--benchmark-json=reads.json", "-p", "no:cacheprovider"]
+    printed = run("-m", "pytest", FOLDER / "test_cluster.py", *arguments, cwd=tmp_path)
+    table = printed.partition("benchmark 'reads'")[2].partition("benchmark '")[0]
+    saved = {one["name"]: one["stats"] for one in json.loads((tmp_path / "reads.json").read_text())["benchmarks"]}
+    from_memory = ["test_lease_read", "test_get_on_the_leader", "test_get_with_max_age_on_a_follower"]
+    by_quorum = ["test_linearizable_read_by_read_index", "test_get_on_a_follower"]
+    assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
+    assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)
+    assert (tmp_path / "reads.png").read_bytes().startswith(b"\x89PNG")
