@@ -24,7 +24,7 @@ import tenure
 from .documents import ROOT, blocks, commands, released
 
 DOCUMENT = "docs/recipes.md"
-FILE = re.compile(r"# (\S+\.py)\n")
+FILE = re.compile(r"# (\S+\.py)(, at its end)?\n")
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
 
@@ -46,7 +46,7 @@ class Recipe:
     def write_files(self, *, append: bool = False) -> None:
         for block in self.blocks:
             if block.language == "python" and (name := FILE.match(block.text)):
-                with (self.folder / name[1]).open("a" if append else "w") as file:
+                with (self.folder / name[1]).open("a" if append or name[2] else "w") as file:
                     file.write(block.text)
 
     def start(self, command: str) -> subprocess.Popen[str]:
@@ -347,6 +347,22 @@ def test_django_its_reloader_and_its_commands_see_the_same(recipe):
 
     cooked.until(has_reloaded, "the new path")
     assert ask(port, "/call") == (200, "visit 4")
+
+
+@pytest.mark.parametrize("recipe", [DOCUMENT], indirect=True)
+def test_django_starts_its_member_before_any_request_and_clears_only_its_cache(recipe):
+    pytest.importorskip("django", reason="no build for this interpreter")
+    cooked = recipe("Django")
+    cooked.run("django-admin startproject shop .")
+    cooked.write_files()
+    server = cooked.start(f"gunicorn shop.wsgi --bind 127.0.0.1:{cooked.port('runserver')}")
+    cooked.until((cooked.folder / "data" / "member.sock").exists, "a member without a request")
+    with tenure.open(cooked.folder / "data", shared=True) as store:
+        store["flags/beta"] = b"on"
+        program = "from django.core.cache import cache as c; c.set('a', 7); print(c.get('a'), c.clear(), c.get('a'))"
+        assert "7 True None\n" in cooked.run(f'python manage.py shell --command "{program}"')
+        assert store["flags/beta"] == b"on"
+    stop_all(cooked, server)
 
 
 @shared
