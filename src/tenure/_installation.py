@@ -8,7 +8,7 @@ __all__ = ["NO_CORE", "has_compiled_core", "require_compiled_core"]
 
 NO_CORE = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "
-    "container or in WSL; if pip finds no compiled wheel there, use `pip install --no-binary tenure tenure`. From this "
+    "container or in WSL; if no compiled wheel fits there, run `pip install .` in tenure's sources. From this "
     'machine, use `tenure.connect("host:port")` with the Redis address of a member'
 )
 

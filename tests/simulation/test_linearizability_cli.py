@@ -117,7 +117,7 @@ def test_missing_extra_is_told_in_one_sentence() -> None:
     code = "import sys; sys.modules['click'] = None\nfrom tenure.cli import main; main()"
     done = tenure(code=code)
     assert done.returncode == 69
-    assert "tenure[cli]" in done.stderr
+    assert "pip install click rich" in done.stderr
     assert "Traceback" not in done.stderr
 
 

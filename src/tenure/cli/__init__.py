@@ -17,7 +17,7 @@ def main() -> None:
     except ModuleNotFoundError as error:
         if error.name != "click":
             raise
-        print("tenure: the command line needs the extra `cli`: pip install 'tenure[cli]'", file=sys.stderr)
+        print("tenure: the command line needs the extra `cli`: pip install click rich", file=sys.stderr)
         sys.exit(EXIT_MISSING_EXTRA)
     from tenure.cli.app import app
 

@@ -80,7 +80,7 @@ def bench(
     except ModuleNotFoundError as error:
         if error.name != "rich":
             raise
-        leave("tenure: the table needs the extra `cli`: pip install 'tenure[cli]'", EXIT_MISSING_EXTRA)
+        leave("tenure: the table needs the extra `cli`: pip install click rich", EXIT_MISSING_EXTRA)
     if plot_directory is not None:
         require_matplotlib()
     from tenure._bench import etcd_comparison
@@ -121,7 +121,7 @@ def require_matplotlib() -> None:
     except ModuleNotFoundError as error:
         if error.name != "matplotlib":
             raise
-        leave("tenure: --plot needs the extra `bench`: pip install 'tenure[bench]'", EXIT_MISSING_EXTRA)
+        leave("tenure: --plot needs the extra `bench`: pip install matplotlib", EXIT_MISSING_EXTRA)
 
 
 def measured(console: Console, suite: Callable[[Callable[[str, float], None]], Report]) -> Report:

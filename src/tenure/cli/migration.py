@@ -94,7 +94,7 @@ def running(when_interrupted: str = "run the command again to continue") -> Iter
     except ModuleNotFoundError as error:
         if error.name not in EXTRAS:
             raise
-        leave(f"tenure: this needs {error.name}: pip install 'tenure[cli,{EXTRAS[error.name]}]'", EXIT_MISSING_EXTRA)
+        leave(f"tenure: this needs the extra `{EXTRAS[error.name]}`: pip install {error.name}", EXIT_MISSING_EXTRA)
 
 
 def finish(report: Report, noun: str, *, check: bool) -> NoReturn:

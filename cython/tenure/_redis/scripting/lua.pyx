@@ -7,7 +7,7 @@ import importlib.util
 import pathlib
 
 cdef const char* missing
-missing = b"ERR Scripts need LuaJIT, which comes with lupa: pip install 'tenure[redis]', and restart this member"
+missing = b"ERR Scripts need LuaJIT, which comes with lupa: pip install lupa, and restart this member"
 memset(&lua, 0, sizeof(lua))
 
 

@@ -5,7 +5,7 @@
 
 A request passes through `http` or `asgi` (parsing), `front` (signature) and `service` (dispatch). The operation first
 validates everything that does not need the store (`shapes`, `clauses`, `expressions`). Then it does its work in one
-transaction (`items`, `queries`, `transactions`, `tables`). This package needs `tenure[dynamodb]`.
+transaction (`items`, `queries`, `transactions`, `tables`). This package needs the extra `dynamodb`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ def __getattr__(name: str) -> Any:
         from tenure.adapters.dynamodb import asgi, server
     except ModuleNotFoundError as error:
         if error.name in {"httptools", "msgspec"}:
-            raise ModuleNotFoundError(f"{error}: install tenure[dynamodb]", name=error.name) from error
+            remedy = "DynamoDB clients need the extra `dynamodb`: pip install httptools msgspec uvloop"
+            raise ModuleNotFoundError(f"{error}; {remedy}", name=error.name) from error
         raise
     return asgi.Application if name == "Application" else getattr(server, name)

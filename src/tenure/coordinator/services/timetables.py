@@ -80,7 +80,7 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
     try:
         from cronsim import CronSim, CronSimError
     except ModuleNotFoundError:
-        raise InvalidArgument("every: cron lines need an extra: pip install 'tenure[cron]'", field="every") from None
+        raise InvalidArgument("every: cron lines need the extra `cron`: pip install cronsim", field="every") from None
     try:
         for date in CronSim(line, date_of(after, zone)):
             if instant_of(date) > after:  # in a repeated hour, a later time of day can be an earlier instant
