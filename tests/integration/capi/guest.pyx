@@ -12,9 +12,12 @@ cdef extern from *:
     #include <linux/filter.h>
     #include <linux/seccomp.h>
     #include <signal.h>
+    #include <sys/mman.h>
     #include <sys/prctl.h>
     #include <sys/syscall.h>
+    #include <sys/wait.h>
     #include <unistd.h>
+    #include <atomic>
 
     // From now on, any system call of this thread but exit_group kills the process.
     static bool forbid_system_calls() {
@@ -29,10 +32,33 @@ cdef extern from *:
     }
     static void exit_now(int status) { syscall(SYS_exit_group, status); }
     static int fork_without_handlers() { return syscall(SYS_clone, SIGCHLD, 0, 0, 0, 0); }
+    static void kill_and_wait(int child) {
+        siginfo_t ended;
+        kill(child, SIGKILL);
+        waitid(P_PID, child, &ended, WEXITED | WNOWAIT);
+    }
+
+    // A page whose first write takes a second, since it faults and the handler sleeps.
+    static char* slow_page;
+    static std::atomic<bool> is_paused{false};
+    static char* make_slow_page() {
+        slow_page = static_cast<char*>(mmap(nullptr, 4096, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
+        signal(SIGSEGV, [](int) {
+            is_paused = true;
+            sleep(1);
+            is_paused = false;
+            signal(SIGSEGV, SIG_DFL);
+            mprotect(slow_page, 4096, PROT_READ | PROT_WRITE);
+        });
+        return slow_page;
+    }
     """
     bint forbid_system_calls() noexcept nogil
     void exit_now(int status) noexcept nogil
     int fork_without_handlers() noexcept nogil
+    void kill_and_wait(int child) noexcept nogil
+    char* make_slow_page() noexcept nogil
+    atomic[bint] is_paused
 
 ASK, MISSING = capi.TENURE_ASK, capi.TENURE_MISSING
 
@@ -119,6 +145,27 @@ cdef class Reader:
                         break
             free(value)
         return answered, wrong
+
+    def read_after_killing(self, int child, bytes key):
+        """Keeps the GIL throughout, so that no thread of tenure can react. Returns the result of each kind of read."""
+        kill_and_wait(child)
+        return (
+            capi.tenure_fence_try_get(self.handle, key, len(key), 0, NULL, 0),
+            capi.tenure_fence_try_get(self.handle, key, len(key), 10**15, NULL, 0),
+            capi.tenure_fence_try_lease_read(self.handle),
+            capi.tenure_fence_lease_remaining_ns(self.handle))
+
+    def get_slowly(self):
+        """The value of `key`, or None. The read pauses for a second while it copies."""
+        cdef char* value = make_slow_page()
+        cdef int64_t size
+        with nogil:
+            size = capi.tenure_fence_try_get(self.handle, "key", 3, 10**15, value, 4096)
+        return value[:size] if size >= 0 else None
+
+    @property
+    def paused(self) -> bool:
+        return is_paused.load()
 
     def stop(self):
         self.stopped.store(True)

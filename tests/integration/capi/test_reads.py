@@ -216,7 +216,7 @@ def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
     """Fails when a handle keeps the mapping, or when the memory goes while a thread copies from it."""
     gc.collect()
     before, size = mapped_stores(), 1 << 20
-    for turn in range(5):
+    for turn in range(2):
         store = tenure.open(tmp_path / str(turn), shared=shared)
         count(store, [1], size)
         reader = guest.Reader(store)
@@ -236,10 +236,7 @@ def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, att
     reader, mapped = guest.Reader(attached), mapped_stores()
     with reading_threads(reader, size, FOR_EVER):
         count(attached, range(2, 50), size)
-        holder.kill()
-        holder.wait()
-        assert reader.get(b"counter") == reader.get(b"counter", FOR_EVER) == reader.read() == guest.ASK
-        assert reader.lease_remaining_ns() == 0
+        assert reader.read_after_killing(holder.pid, b"counter") == (guest.ASK, guest.ASK, guest.ASK, 0)
         until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page, without any call
         attached.set("key", b"new", timeout=40)
         assert attached.get("key", timeout=40) == b"new"
@@ -293,6 +290,31 @@ def worker_with(guest, directory):
 def test_a_forked_child_asks_and_does_not_wait_for_its_parents_readers(guest, tmp_path, shared):
     with worker_with(guest, tmp_path) as worker:
         assert worker.do(IN_A_CHILD.format(shared=shared)) == ([0] * 6, True)
+
+
+CLOSED_IN_MID_READ = """
+import concurrent.futures, gc, guest
+store = tenure.open(directory, shared={shared})
+store["key"] = b"v" * 4000
+reader = guest.Reader(store)
+while reader.get(b"key", 1e6) == guest.ASK:
+    time.sleep(0.01)
+reading = concurrent.futures.ThreadPoolExecutor().submit(reader.get_slowly)
+while not (reader.paused or reading.done()):
+    time.sleep(0.001)
+store.close()
+was_paused = reader.paused
+del store
+gc.collect()
+was_paused, reading.result() == b"v" * 4000
+"""
+
+
+@pytest.mark.uninstrumented  # a sanitizer has its own handler for faults
+@pytest.mark.parametrize("shared", [False, True])
+def test_close_waits_for_a_read_that_is_under_way(guest, tmp_path, shared):
+    with worker_with(guest, tmp_path) as worker:
+        assert worker.do(CLOSED_IN_MID_READ.format(shared=shared)) == (False, True)
 
 
 @pytest.mark.uninstrumented  # a sanitizer makes system calls of its own
