@@ -22,10 +22,10 @@ import os
 import socket
 import threading
 import time
-import weakref
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
+from tenure._forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text
 from tenure.config import check_listen_address
@@ -52,18 +52,6 @@ TLS_FIRST_BYTE = b"\x16"
 PLAIN_ANSWER = (
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
 )
-
-listeners: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-
-
-def close_inherited_listeners() -> None:
-    """A forked child serves nothing, and must not keep a port from the process that opens the member next."""
-    for listener in listeners:
-        listener.close()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=close_inherited_listeners)
 
 
 def check_token(token: str) -> str:
@@ -123,8 +111,8 @@ class AdminServer:
             raise AddressUnavailable(
                 f"cannot listen on {address}: {error}", address=address, errno=error.errno
             ) from error
-        listeners.add(self._server.socket)
-        self._pid = os.getpid()
+        self._process = this_process()
+        self._process.close_in_children(self._server.socket)  # or a child keeps the port from the next holder
         self.host = host
         self.port: int = self._server.server_address[1]
         self._thread = threading.Thread(
@@ -134,7 +122,7 @@ class AdminServer:
 
     def close(self) -> None:
         """Stop listening. Requests in progress finish within their time limit."""
-        if os.getpid() != self._pid:
+        if not self._process.here[0]:
             return
         self._server.closing = True
         hang_up(self._server.socket)  # wakes the thread that accepts

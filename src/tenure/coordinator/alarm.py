@@ -11,6 +11,7 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
+from tenure._forks import is_uwsgi_master
 from tenure._store.watching import Forgotten, Watcher, await_change, journal_version
 from tenure.coordinator.watching import Change
 from tenure.engine.greenlets import call_blocking
@@ -26,6 +27,7 @@ __all__ = ["Alarm", "watcher_of"]
 
 POLL_S = 0.2  # between two checks whether the member has ended
 TAKEOVER_S = 0.01  # between two checks for the next holder
+UNWOKEN_S = 0.01  # between two checks of a watcher that no thread wakes
 PAGE = 1000
 
 
@@ -47,6 +49,10 @@ class Alarm:
 
     def changes(self, watcher: Watcher) -> Iterator[Change]:
         """Yield the changes that `watcher` sees, without end."""
+        while is_uwsgi_master():
+            found = self._take(watcher)
+            yield from found
+            time.sleep(0 if found else UNWOKEN_S)
         bell = threading.Event()
         self._add(bell.set)
         try:
@@ -61,6 +67,11 @@ class Alarm:
 
     async def changes_for_asyncio(self, watcher: Watcher) -> AsyncIterator[Change]:
         """Like `changes`, for asyncio."""
+        while is_uwsgi_master():
+            found = self._take(watcher)
+            for one in found:
+                yield one
+            await asyncio.sleep(0 if found else UNWOKEN_S)
         loop, bell = asyncio.get_running_loop(), asyncio.Event()
 
         def ring() -> None:
@@ -101,8 +112,7 @@ class Alarm:
                 self._thread.start()
 
     def _remove(self, ring: Callable[[], object]) -> None:
-        with self._lock:
-            self._waiting.discard(ring)
+        self._waiting.discard(ring)  # without the lock: a forked child finalises its parent's watchers, too
 
     def _wait(self, seen: tuple[View, int] | None) -> tuple[View, int] | None:
         """Wait a while for something other than `seen`. Returns the view and its version; None without a view."""
@@ -125,7 +135,7 @@ class Alarm:
                 if not self._waiting:
                     self._thread = None
                     return
-                waiting = list(self._waiting) if seen is None or seen != before else []
+                waiting = self._waiting.copy() if seen is None or seen != before else set()
             for ring in waiting:
                 try:
                     ring()

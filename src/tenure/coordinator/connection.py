@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import codecs
 import math
-import os
 import socket
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from weakref import WeakSet
 
+from tenure._forks import this_process
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import ReplyError
 from tenure.coordinator.signals import is_from_signal_handler
@@ -36,19 +35,6 @@ SENT_AT_ONCE = 1 << 13  # bytes that the kernel accepts without blocking
 # without the thread that holds it, and hangs.
 codecs.lookup("idna")
 
-connections: WeakSet[Connection] = WeakSet()  # of this process
-
-
-def leave_them_to_the_parent() -> None:
-    """In a forked child, close the copies of the sockets. The parent's connections stay open."""
-    for connection in connections:
-        connection.let_go()
-    connections.clear()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=leave_them_to_the_parent)
-
 
 class Connection:
     """One socket, in the protocol of Redis. One thread at a time, except for `end`."""
@@ -61,15 +47,17 @@ class Connection:
         self._received = b""
         self._at = 0  # everything before it was read
         self._deadline = math.inf
+        self._process = this_process()
         self._socket = socket.create_connection(address, min(timeout_s, DIAL_S))
-        connections.add(self)
         try:
+            self._process.close_in_children(self._socket)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for option, value in KEEPALIVE:
                 self._socket.setsockopt(socket.IPPROTO_TCP, option, value)
             if tls is not None:
                 self._socket = tls.wrap_socket(self._socket, server_hostname=address[0], do_handshake_on_connect=False)
+                self._process.close_in_children(self._socket)
                 self._socket.do_handshake()
             greeting = [b"HELLO", b"3"] + ([] if password is None else [b"AUTH", b"default", password.encode()])
             self._greet(greeting, min(timeout_s, GREET_S))
@@ -90,6 +78,8 @@ class Connection:
 
     def ask(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
+        if not self._process.here[0]:  # a signal handler has forked during the call
+            raise ConnectionError("the connection belongs to the parent process")
         request = b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
         self._deadline = math.inf if timeout_s is None else now_s() + timeout_s
         if len(request) > SENT_AT_ONCE:
@@ -165,17 +155,12 @@ class Connection:
 
     def end(self) -> None:
         """Shut the socket down, so that the member stops waiting. Any thread; a waiting one gets an OSError."""
+        if not self._process.here[0]:  # it would end the parent's connection
+            return
         with suppress(OSError):
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # also for TLS, which another thread may be using
 
     def close(self) -> None:
         """Close the connection, also for forked children that have copies of the socket."""
         self.end()
-        connections.discard(self)
         self._socket.close()
-
-    def let_go(self) -> None:
-        """Close this process's copy of the socket. No lock is taken: a thread of the parent may have held it."""
-        descriptor = self._socket.detach()
-        if descriptor >= 0:
-            os.close(descriptor)

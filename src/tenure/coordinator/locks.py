@@ -17,17 +17,17 @@ import secrets
 import threading
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
+from tenure._forks import PerProcess, this_process
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, duration_ms, left_of
 from tenure.coordinator.encoding import locks
-from tenure.coordinator.forks import PerProcess, this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from tenure._forks import Process
     from tenure.coordinator.backend import Requests
-    from tenure.coordinator.forks import Process
     from tenure.engine.protocol import ProposalResult
 
 __all__ = ["AsyncLock", "Lock"]
@@ -75,7 +75,7 @@ class Claim:
     @property
     def is_inherited(self) -> bool:
         """Whether it belongs to the process that this one was forked from."""
-        return self._process is not None and self._process is not this_process()
+        return self._process is not None and not self._process.here[0]
 
     def again(self) -> Claim:
         """Return a new claim for the same lock."""

@@ -18,21 +18,21 @@ import ssl
 import threading
 import time
 from collections.abc import Awaitable
-from concurrent.futures import ThreadPoolExecutor
 from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from tenure._forks import PerProcess, is_uwsgi_master
 from tenure.config import check_seconds
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import refusal
 from tenure.coordinator.connection import Connection
 from tenure.coordinator.encoding import ReplyError, locks
-from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
 from tenure.coordinator.sessions import REPEATED_S, Session
 from tenure.coordinator.signals import is_from_signal_handler
+from tenure.coordinator.thread_pool import ThreadPool
 from tenure.engine.addresses import dialled
 from tenure.engine.protocol import ProposalResult
 from tenure.errors import (
@@ -129,9 +129,9 @@ class Own:
         self.idle: list[Connection] = []
         self.here = Here()
         self.waiting: set[Caller] = set()
-        self.threads = ThreadPoolExecutor(MOST_THREADS, "tenure-connect")
+        self.threads = ThreadPool(MOST_THREADS, "tenure-connect")
         # A separate pool, so that threads are always left to release locks.
-        self.waiting_threads = ThreadPoolExecutor(MOST_THREADS, "tenure-wait")
+        self.waiting_threads = ThreadPool(MOST_THREADS, "tenure-wait")
 
 
 class Remote(CommandReads):
@@ -191,14 +191,18 @@ class Remote(CommandReads):
             finally:
                 del own.here.caller
 
-        threads: ThreadPoolExecutor | None = own.waiting_threads if waits else own.threads
-        if self._closed:  # a release after the client was closed
-            threads = None
+        # No thread may stay behind in uWSGI's master, nor for a release after the client was closed.
+        is_passing = self._closed or is_uwsgi_master()
+        threads = ThreadPool(1, "tenure-connect") if is_passing else own.waiting_threads if waits else own.threads
+        done = threads.submit(carry_out)
         try:
-            return await asyncio.get_running_loop().run_in_executor(threads, carry_out)
+            return await asyncio.wrap_future(done)
         except asyncio.CancelledError:
             caller.leave()
             raise
+        finally:
+            if is_passing:
+                threads.shutdown(wait=done.done())
 
     def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `CommandReads`."""

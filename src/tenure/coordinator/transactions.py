@@ -15,9 +15,9 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
+from tenure._forks import PerProcess
 from tenure.coordinator.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure.coordinator.encoding import transaction
-from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.instant import Draft, Instant
 from tenure.coordinator.json_values import JsonTransaction
 from tenure.coordinator.snapshots import Snapshot

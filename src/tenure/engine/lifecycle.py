@@ -14,12 +14,13 @@ import atexit
 import collections
 import contextlib
 import logging
-import os
+import sys
 import threading
 import time
 import weakref
 from typing import TYPE_CHECKING
 
+from tenure._forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure.config import check_seconds
 from tenure.engine.greenlets import gevent_monkey, new_thread
 from tenure.errors import Closed, ForkedProcess, Timeout
@@ -41,8 +42,8 @@ THREAD_BEGINS_S = 0.5
 LONGEST_S = 1e6  # practically unlimited, but still accepted by the standard library's waits
 
 # Weak, so that a lifecycle whose start Ctrl-C interrupted disappears. Running ones are held by their threads.
-open_ones: weakref.WeakSet[Lifecycle] = weakref.WeakSet()
-open_ones_lock = threading.Lock()
+open_ones = PerProcess(weakref.WeakSet["Lifecycle"])
+open_ones_lock = PerProcess(threading.Lock)
 
 
 class Flag:
@@ -82,7 +83,7 @@ class Lifecycle:
     def __init__(self, core: HostCore, shutdown_timeout_s: float) -> None:
         self._core = core
         self._shutdown_timeout_s = shutdown_timeout_s
-        self._pid = os.getpid()
+        self._process = this_process()
         self._pumps: list[Thread] = []
         self._at_end: collections.deque[Callable[[], None]] = collections.deque()
         self._drained: Callable[[], bool] | None = None
@@ -93,13 +94,14 @@ class Lifecycle:
         self._tasks_due = False
         self.closing = new_flag()
         self.stopped = False  # the host's threads are gone; the pumps end when they see it
-        with open_ones_lock:
-            open_ones.add(self)
+        with open_ones_lock.get():
+            open_ones.get().add(self)
+        warn_in_uwsgi_master()
 
     @property
     def forked(self) -> bool:
         """Whether this process is a fork of the one that opened the engine."""
-        return os.getpid() != self._pid
+        return this_process() is not self._process  # a child that asks lets go of the directory and the ports
 
     @property
     def ended(self) -> bool:
@@ -113,7 +115,7 @@ class Lifecycle:
             ForkedProcess: this is a forked child.
             Closed: the engine is closing or closed.
         """
-        if os.getpid() != self._pid:
+        if not self._process.here[0] and self.forked:
             raise ForkedProcess(
                 "this process is a fork, and the engine belongs to its parent: open the engine after the fork, "
                 "use tenure.open(shared=True), or connect to the parent's Redis port"
@@ -251,8 +253,8 @@ class Lifecycle:
         self._tasks_due = True
         self._run_tasks()
         self._ended.set()
-        with open_ones_lock:
-            open_ones.discard(self)
+        with open_ones_lock.get():
+            open_ones.get().discard(self)
 
     def abandon(self) -> None:
         """Stop a garbage-collected engine in the background. Does nothing in a forked child."""
@@ -263,8 +265,8 @@ class Lifecycle:
 
 def close_what_is_open() -> None:
     """Close all engines at exit, in parallel, so that exiting takes only as long as the slowest."""
-    with open_ones_lock:
-        left = [one for one in open_ones if not one.forked]
+    with open_ones_lock.get():
+        left = list(open_ones.get())
     for one in left:
         one.begin()
     for one in left:
@@ -274,12 +276,15 @@ def close_what_is_open() -> None:
             logger.warning("an engine could not be closed before the interpreter exits")
 
 
-def after_fork_in_child() -> None:
-    """The child owns no engine, and a lock held by a thread of the parent would stay held for ever."""
-    global open_ones_lock
-    open_ones_lock = threading.Lock()
-    open_ones.clear()
+def warn_in_uwsgi_master() -> None:
+    """A member needs Python threads, which uWSGI does not expect in a process that it forks."""
+    if not is_uwsgi_master() or "py-call-uwsgi-fork-hooks" in sys.modules["uwsgi"].opt:
+        return
+    if stays_uwsgi_master() or sys.modules["uwsgi"].numproc > 1:
+        logger.warning(
+            "a member runs in the process that uWSGI forks its workers from, and its threads can make a new worker "
+            "hang: use tenure.open(shared=True), or start uWSGI with --lazy-apps or --py-call-uwsgi-fork-hooks"
+        )
 
 
 atexit.register(close_what_is_open)
-os.register_at_fork(after_in_child=after_fork_in_child)

@@ -15,18 +15,19 @@ from tenure.testing import Cluster
 pytestmark = pytest.mark.timeout(120)
 
 BEGINNING = """
-import gc, json, os, ssl, sys, threading, time, warnings
+import ctypes, gc, json, os, ssl, sys, threading, time, warnings
 import tenure
 from tenure.errors import Timeout
 
 warnings.simplefilter("ignore", DeprecationWarning)  # what Python says of a fork beside threads is what is tried here
 tls = ssl.create_default_context(cafile=sys.argv[2]) if len(sys.argv) > 2 else None
 store = tenure.connect(sys.argv[1], tls=tls, timeout=20)
+fork = os.fork
 
 
 def forked(work, *arguments):
     reader, writer = os.pipe()
-    child = os.fork()
+    child = fork()
     if child == 0:
         try:
             answer = work(*arguments)
@@ -49,6 +50,12 @@ def answers(readers):
 def tell(**found):
     print(json.dumps(found), flush=True)
 """
+
+
+@pytest.fixture(params=["os", "ctypes.PyDLL(None)"], ids=["with hooks", "without hooks"])
+def fork(request):
+    """The line that chooses how a script forks. The C library runs none of Python's hooks."""
+    return f"fork = {request.param}.fork\n"
 
 
 @pytest.fixture(scope="module")
@@ -91,9 +98,9 @@ tell(found=found, visits=int(store["visits"]), sum=int(store["sum"]))
 
 
 @pytest.mark.parametrize("used", [False, True])
-def test_forked_workers_ask_for_themselves(cluster, used):
+def test_forked_workers_ask_for_themselves(cluster, fork, used):
     cluster.leader.delete("invoice", "visits", "sum")
-    told = said(cluster, f"USED = {used}\n" + WORKERS)
+    told = said(cluster, f"{fork}USED = {used}\n" + WORKERS)
     assert sorted(given for given, *_ in told["found"]) == [False, False, False, True]
     assert sorted(visit for _, visits, *_ in told["found"] for visit in visits) == list(range(1, 81))
     assert all(reads for _, _, reads, _ in told["found"])
@@ -208,8 +215,9 @@ def sockets():
 before = inode()
 
 def work():
-    inherited = before in sockets()
+    inherited = fork is os.fork and before in sockets()
     store["a"] = b"2"
+    inherited |= before in sockets()
     store.close()
     gc.collect()
     return inherited
@@ -219,11 +227,11 @@ tell(found=found, value=store["a"].decode(), same=store._remote._own.get().idle[
 """
 
 
-def test_the_connections_of_the_parent_stay_open_and_its_own(tmp_path):
+def test_the_connections_of_the_parent_stay_open_and_its_own(tmp_path, fork):
     """Also under TLS, where a child could close them by sending a shutdown alert."""
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
     config = Config(certificate_file=shown.certificate, key_file=shown.key)
     with Cluster(1, redis=True, config=config) as cluster:
-        told = said(cluster, QUIET, authority.certificate)
+        told = said(cluster, fork + QUIET, authority.certificate)
     assert told == {"found": [False] * 3, "value": "2", "same": True}

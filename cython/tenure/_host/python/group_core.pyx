@@ -26,6 +26,7 @@ from tenure._host.submissions cimport (
 from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait
 from tenure._raft.types cimport OK
 
+from tenure._forks import this_process
 from tenure.errors import Closed, ForkedProcess, Overloaded
 
 cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
@@ -84,6 +85,7 @@ cdef class GroupCore:
         # relaxed, both: the word only saves the system call
         if generation_word.load(memory_order_relaxed) != <uint64_t>self.pid:
             if getpid() != self.pid:
+                this_process()      # lets go of the directory and the ports, if no fork hook has
                 raise ForkedProcess("this process is a fork: the host belongs to its parent")
             generation_word.store(self.pid, memory_order_relaxed)
         return 0

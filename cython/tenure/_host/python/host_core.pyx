@@ -11,7 +11,6 @@ lock of the object that owns it (`cython.critical_section`, which costs nothing 
 import logging
 import os
 import struct
-import weakref
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -65,6 +64,7 @@ from tenure._storage.wal cimport (
     RecoveredGroup, wal_forget_recovered, wal_open, wal_recovered, wal_recovered_count, wal_torn_offset,
 )
 
+from tenure._forks import this_process
 from tenure._host.peers.links import decode_peers
 
 logger = logging.getLogger("tenure.host")
@@ -110,17 +110,9 @@ class CoreError(Exception):
         self.kind, self.code, self.errno, self.path, self.offset = kind, code, errno_value, path, offset
 
 
-_hosts = weakref.WeakSet()      # of this process
-
-
-def _let_go_in_child() -> None:
-    cdef HostCore core
-    for core in list(_hosts):
+def _let_go_in_child(HostCore core, bint has_lock_file) -> None:
+    if has_lock_file:       # else the child has closed its descriptors, and their numbers may be those of other files
         core.let_go()
-    _hosts.clear()  # a child of this child closes nothing of its own parent's
-
-
-os.register_at_fork(after_in_child=_let_go_in_child)
 
 
 @cython.final
@@ -155,7 +147,6 @@ cdef class HostCore(GroupCore):
         cdef TransportConfig transport
         cdef GroupCore core
         self.pid = getpid()
-        _hosts.add(self)
         for one in (machine, *further):
             if one is not None and (<NativeMachine?>one).is_taken():
                 raise CoreError("machine", 1)       # before anything is touched
@@ -198,11 +189,13 @@ cdef class HostCore(GroupCore):
         cdef bytes path = os.fsencode(directory)
         cdef const char* name = path
         cdef const uint8_t* cluster = cluster_id
+        process = this_process()    # first: a forked child may still have its parent's lock on this directory
         memset(&error, 0, sizeof(error))
         with nogil:
             self.host.directory = directory_open(name, cluster, host_id, options.sync, &error)
         if self.host.directory == NULL:
             raise storage_exception(&error)
+        process.let_go_in_children(self, self.host.directory.lock_fd, _let_go_in_child)
         if self.host.directory.name_error not in (0, EACCES):   # without access, another user made it for us
             logger.warning(
                 "member %d: the name of %s could not be synced in its parent directory (%s). After a power cut now the "

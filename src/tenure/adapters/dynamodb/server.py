@@ -10,6 +10,7 @@ import contextlib
 import threading
 from typing import TYPE_CHECKING, Any, Self
 
+from tenure._forks import this_process
 from tenure.adapters.dynamodb.access_keys import KeyFile
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.http import Clients, Connection
@@ -55,6 +56,7 @@ class Server:
         self._upkeep = Upkeep(space) if upkeep else None
         self._key_file = key_file
         self._clients = Clients()
+        self._here = this_process().here
         self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="tenure-dynamodb", daemon=True)
         self._thread.start()
@@ -86,7 +88,7 @@ class Server:
 
     def close(self) -> None:
         """Stop listening, finish the requests in progress, and close the connections."""
-        if self._loop.is_closed():
+        if self._loop.is_closed() or not self._here[0]:  # in a forked child, no thread runs the loop
             return
         with contextlib.suppress(TimeoutError):
             self._call(self._finish())

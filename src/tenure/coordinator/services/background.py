@@ -5,8 +5,8 @@ from __future__ import annotations
 import atexit
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
+from tenure._forks import PerProcess
 from tenure.coordinator.commands import key_bytes
-from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.services.limits import Limiter
 from tenure.coordinator.services.schedules import Schedule, Scheduler
 from tenure.coordinator.services.settings import Feed

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
 
+from tenure._forks import is_uwsgi_master, this_process
 from tenure.config import check_seconds
-from tenure.coordinator import forks
 from tenure.coordinator.commands import outcome
 from tenure.coordinator.services.background import Background
 from tenure.coordinator.services.limits import exact_decision, exact_request
@@ -54,12 +54,12 @@ class ServiceCalls:
         """
         if timeout is not None:
             check_seconds("timeout", timeout)
-        if exact:
+        limiter = None if exact else self._limiter
+        if not exact and (limiter is None or not limiter.here[0]):
+            limiter = self._own_limiter()
+        if limiter is None:
             result = self._backend.dispatch_once(exact_request(key, limit, per), timeout=timeout)
             return exact_decision(outcome(result), limit)
-        limiter = self._limiter
-        if limiter is None or limiter.process is not forks.process:
-            limiter = self._own_limiter()
         decision = limiter.decide_quickly(key, limit, per)
         return limiter.decide(key, limit, per, timeout) if decision is None else decision
 
@@ -99,13 +99,16 @@ class ServiceCalls:
         settings: M = self._services().settings(prefix, model, timeout)
         return settings
 
-    def _own_limiter(self) -> Limiter:
+    def _own_limiter(self) -> Limiter | None:
+        """Returns None where no thread may send the counts. The leader then counts each request."""
+        if is_uwsgi_master():
+            return None
         self._limiter = limiter = self._services().limiter.get()
         return limiter
 
     def _services(self) -> Background:
         self._backend.check()
-        with forks.process.making:
+        with this_process().making:
             if self._background is None:
                 self._background = Background(cast("StoreCalls", self))
             return self._background
@@ -139,12 +142,12 @@ class AsyncServiceCalls:
         store = self._store
         if timeout is not None:
             check_seconds("timeout", timeout)
-        if exact:
+        limiter = None if exact else store._limiter
+        if not exact and (limiter is None or not limiter.here[0]):
+            limiter = store._own_limiter()
+        if limiter is None:
             result = await store._backend.dispatch_once_for_asyncio(exact_request(key, limit, per), timeout)
             return exact_decision(outcome(result), limit)
-        limiter = store._limiter
-        if limiter is None or limiter.process is not forks.process:
-            limiter = store._own_limiter()
         decision = limiter.decide_quickly(key, limit, per)
         return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
 

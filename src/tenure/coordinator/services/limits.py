@@ -22,10 +22,10 @@ import threading
 from concurrent import futures
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from tenure._forks import this_process
 from tenure.coordinator import commands
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.encoding import LimitShortcut
-from tenure.coordinator.forks import this_process
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -137,11 +137,12 @@ class Limiter:
 
     Attributes:
         decide_quickly: `decide_now`, with its usual case in compiled code.
+        here: the mark of the process whose requests it counts.
     """
 
     def __init__(self, store: StoreCalls) -> None:
         self._store = store
-        self.process = this_process()
+        self.here = this_process().here
         self._lock = threading.Lock()
         self._windows: dict[Name, Window] = {}
         self._ends: list[tuple[float, Name]] = []  # a heap with one entry for each name in `_windows`
@@ -277,7 +278,7 @@ class Limiter:
         while True:
             if not self._closed and not self._unhurried:
                 self._has_work.wait(IDLE_S)
-            if self.process is not this_process():  # under gevent, a thread survives a fork
+            if not self.here[0]:  # under gevent, a thread survives a fork
                 return
             with self._lock:
                 if self._closed or now_s() >= unhurried_at:

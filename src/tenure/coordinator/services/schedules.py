@@ -19,11 +19,11 @@ import threading
 import time
 from concurrent import futures
 from dataclasses import asdict, dataclass, replace
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
+from tenure._forks import in_uwsgi_workers, is_uwsgi_master, this_process
 from tenure.coordinator import commands
-from tenure.coordinator.forks import this_process
 from tenure.coordinator.services.timetables import date_of, latest_due, timetable_of, zone_of
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
@@ -159,7 +159,19 @@ class Schedule(Generic[P, R]):
         loop = running_loop() if self._on_loop else None
         if self._on_loop and loop is None:
             raise InvalidArgument("store.aio.every needs a running event loop: outside of one, use store.every")
-        self._scheduler().start(self._plan, self._function, loop)
+        scheduler = self._scheduler()
+        if loop is None and is_uwsgi_master():
+            scheduler.postpone(self._plan, self._function)
+            in_uwsgi_workers(partial(self._start_in_worker, scheduler))
+        else:
+            scheduler.start(self._plan, self._function, loop)
+
+    def _start_in_worker(self, of_master: Scheduler) -> None:
+        if of_master.take_postponed(self._plan):
+            try:
+                self.start()
+            except (TenureError, RuntimeError):  # the caller may be any other call of the worker
+                logger.exception("schedule %r cannot start in this worker", self._plan.name)
 
     def stop(self) -> None:
         """Start no more runs in this process. A run that is under way continues."""
@@ -182,6 +194,18 @@ class Scheduler:
         self.store = store
         self._lock = threading.Lock()
         self._runners: list[Runner] = []
+        self._postponed: dict[str, Plan] = {}  # by uWSGI's master, for its workers
+
+    def postpone(self, plan: Plan, function: Callable[..., Any]) -> None:
+        """Check a schedule as `start` does, and note it instead of starting its thread."""
+        self.store._backend.check()
+        takes_run(function)
+        if self._postponed.setdefault(plan.name, plan) is not plan:
+            raise name_is_taken(plan)
+
+    def take_postponed(self, plan: Plan) -> bool:
+        """Forget a postponed schedule. Returns whether there was one. It takes no lock, so a child may call it."""
+        return self._postponed.get(plan.name) is plan and self._postponed.pop(plan.name, None) is plan
 
     def start(self, plan: Plan, function: Callable[..., Any], loop: asyncio.AbstractEventLoop | None) -> None:
         """Start the thread of a schedule, unless it is running."""
@@ -192,16 +216,14 @@ class Scheduler:
                 if one.plan.name == plan.name and one.is_wanted():
                     if one.plan is plan:
                         return
-                    raise InvalidArgument(
-                        f"name: this process already has a schedule {plan.name!r}: stop it, or choose another name",
-                        field="name",
-                    )
+                    raise name_is_taken(plan)
             runner = Runner(self.store, plan, function, loop)
             runner.thread.start()
             self._runners.append(runner)
 
     def stop(self, plan: Plan) -> None:
         """Tell the thread of a schedule to end."""
+        self.take_postponed(plan)
         for one in self._runners:
             if one.plan is plan:
                 one.stopping.set()
@@ -209,6 +231,7 @@ class Scheduler:
     def close(self, timeout_s: float) -> None:
         """End all schedules. Waits for runs under way, since other processes would otherwise repeat them."""
         deadline = commands.deadline_of(min(timeout_s, threading.TIMEOUT_MAX / 2))
+        self._postponed.clear()
         with self._lock:
             runners, self._runners = self._runners, []
         for one in runners:
@@ -231,13 +254,13 @@ class Runner:
         self._function = function
         self._takes_run = takes_run(function)
         self._loop = loop
-        self._process = this_process()
+        self._here = this_process().here
         self._is_competing = False
         self._joined_ms: int | None = None  # the group's date when this thread first read it
 
     def is_wanted(self) -> bool:
         """Whether it may start more runs."""
-        if self._process is not this_process():  # under gevent, a thread survives a fork
+        if not self._here[0]:  # under gevent, a thread survives a fork
             return False
         return not self.stopping.is_set() and not (self._loop is not None and self._loop.is_closed())
 
@@ -327,7 +350,7 @@ class Runner:
                 return  # the record stays "running", as if the process had died
             result = replace(record, state="done")
         except BaseException as error:  # `sys.exit()` in a job must not end the schedule
-            if this_process() is not self._process:
+            if not self._here[0]:
                 raise  # ... but it does end a child that the job has forked
             logger.exception("schedule %r: the run of %s failed", self.plan.name, run.due)
             result = replace(record, state="failed", error=f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH])
@@ -366,6 +389,13 @@ class Runner:
                 if not error.retryable:
                     raise
             time.sleep(RETRY_S)
+
+
+def name_is_taken(plan: Plan) -> InvalidArgument:
+    """The error for a second schedule of one name."""
+    return InvalidArgument(
+        f"name: this process already has a schedule {plan.name!r}: stop it, or choose another name", field="name"
+    )
 
 
 async def awaited(awaitable: Awaitable[object]) -> None:

@@ -13,11 +13,14 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from tenure.coordinator import commands, forks
+from tenure._forks import NOWHERE, PerProcess, is_uwsgi_master, this_process
+from tenure.coordinator import commands
+from tenure.coordinator.clock import now_s
 from tenure.coordinator.services.settings_models import builder_of
 from tenure.errors import Closed, Compacted, Conflict, InvalidArgument, MemberFailed, TenureError, Timeout
 
 if TYPE_CHECKING:
+    from tenure._forks import Mark
     from tenure.coordinator.services.store_calls import StoreCalls
 
 __all__ = ["Feed"]
@@ -26,6 +29,7 @@ logger = logging.getLogger("tenure.settings")
 
 RETRY_S = 0.05
 CHILD_WAIT_S = 1.0  # the longest that the first read of a field waits in a forked child
+MAX_AGE_S = 0.5  # of the values in uWSGI's master, where the caller reads them again
 WARNING_INTERVAL_S = 60.0
 
 
@@ -35,7 +39,7 @@ class Feed:
     Attributes:
         proxy: what `store.settings` returns.
         current: the newest valid instance.
-        process: the process whose thread updates `current`.
+        here: the mark of the process whose thread updates `current`.
     """
 
     def __init__(self, store: StoreCalls, prefix: bytes, model: type) -> None:
@@ -43,35 +47,41 @@ class Feed:
         self._prefix = prefix
         self._name = prefix.decode(errors="replace")
         self._build = builder_of(model)
-        self._starting = forks.PerProcess(threading.Lock)
+        self._starting = PerProcess(threading.Lock)
         self._values: dict[str, bytes] | None = None
         self.current: Any = None
-        self.process: forks.Process | None = None
+        self.here = NOWHERE
+        self._fresh_until = 0.0
         self.proxy = proxy_of(self, model)
 
     def start(self, timeout_s: float | None = None) -> None:
         """Read the settings and start this process's thread, unless that is done."""
-        if self.process is forks.process:
+        if self.here[0]:
             return
         values, version = self._read(timeout_s)  # before the lock, so that each caller waits by its own timeout
         with self._starting.get():
-            if self.process is not forks.process:
+            if not self.here[0]:
                 self._publish(values)
-                self._start_thread(version)
+                self._follow_from(version)
 
     def resume(self) -> None:
-        """`start` in a forked child. If the group does not answer, the child has its parent's values until it does."""
+        """`start` in a process that has no thread for it. While the group does not answer, the former values stay."""
+        if is_uwsgi_master() and now_s() < self._fresh_until:
+            return
         try:
             self.start(CHILD_WAIT_S)
         except (Timeout, Closed, MemberFailed):
             with self._starting.get():
-                if self.process is not forks.process:
-                    self._start_thread(None)
+                if not self.here[0]:
+                    self._follow_from(None)
 
-    def _start_thread(self, version: int | None) -> None:
-        process = forks.process
-        threading.Thread(target=self._follow, args=(version, process), name="tenure-settings", daemon=True).start()
-        self.process = process
+    def _follow_from(self, version: int | None) -> None:
+        if is_uwsgi_master():
+            self._fresh_until = now_s() + MAX_AGE_S
+            return
+        here = this_process().here
+        threading.Thread(target=self._follow, args=(version, here), name="tenure-settings", daemon=True).start()
+        self.here = here
 
     def _read(self, timeout_s: float | None) -> tuple[dict[str, bytes], int]:
         deadline, skip = commands.deadline_of(timeout_s), len(self._prefix)
@@ -100,15 +110,15 @@ class Feed:
         self._publish(values)
         return version
 
-    def _follow(self, version: int | None, process: forks.Process) -> None:
+    def _follow(self, version: int | None, here: Mark) -> None:
         """`version` is the state that `current` shows; None if that has to be read first."""
         quiet_until = 0.0
-        while process is forks.process:  # under gevent, a thread survives a fork
+        while here[0]:  # under gevent, a thread survives a fork
             try:
                 if version is None:
                     version = self._reload()
                 for change in self._store.watch(self._prefix, after=version):
-                    if process is not forks.process:
+                    if not here[0]:
                         return
                     if change.version > version:
                         version = self._reload()
@@ -146,7 +156,7 @@ def proxy_of(feed: Feed, model: type) -> Any:
         __hash__ = None  # type: ignore[assignment]
 
         def __getattribute__(self, name: str) -> Any:
-            if feed.process is not forks.process:
+            if not feed.here[0]:
                 feed.resume()
             return getattr(feed.current, name)
 

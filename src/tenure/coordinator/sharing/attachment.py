@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import logging
 import os
+import select
 import socket
 import threading
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from tenure._core.clock import now_ns
+from tenure._forks import stays_uwsgi_master
 from tenure._store.attached import Incompatible, Reader
 from tenure._version import __version__
 from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel
@@ -44,7 +46,7 @@ class Attachment:
     def __init__(self, connection: socket.socket) -> None:
         """Attach over a new connection. Raises `ConnectionError` if the holder ends meanwhile."""
         asked_ns = now_ns()
-        send(connection, ("attach", (), {"protocol": PROTOCOL}))
+        send(connection, ("attach", (), {"protocol": PROTOCOL, "takes_records": not stays_uwsgi_master()}))
         welcome, descriptors = receive(connection)
         if isinstance(welcome, TenureError):
             raise ConnectionError(str(welcome)) if isinstance(welcome, Closed) else welcome
@@ -77,8 +79,22 @@ class Attachment:
         """Log the keeper's records until the connection ends."""
         with contextlib.suppress(OSError):
             while True:
-                (name, level, text), _ = receive(self._connection)
-                logging.getLogger(name).log(level, "%s", text)
+                self._log_record()
+
+    def has_ended(self) -> bool:
+        """`follow` without waiting. Returns whether the connection has ended."""
+        arrivals = select.poll()
+        arrivals.register(self._connection, select.POLLIN)
+        try:
+            while arrivals.poll(0):
+                self._log_record()
+        except OSError:
+            return True
+        return False
+
+    def _log_record(self) -> None:
+        (name, level, text), _ = receive(self._connection)
+        logging.getLogger(name).log(level, "%s", text)
 
     def end(self) -> None:
         """Wake all callers. The holder's forked children may keep its ends of the channels open."""

@@ -1,7 +1,7 @@
-"""Descriptors that a forked child closes at once (rule A3).
+"""Descriptors that a forked child closes as soon as it notices the fork (rule A3).
 
 Processes learn of each other's end from sockets that close and locks that are released. A copy in a child would hide
-that end. So a descriptor is opened and registered in one step, which no fork interrupts.
+that end. So a descriptor is opened and registered in one step, which `os.fork` does not interrupt.
 """
 
 from __future__ import annotations
@@ -10,15 +10,15 @@ import contextlib
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING, Protocol, TypeVar
-from weakref import WeakSet
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._forks import OwnsDescriptor, PerProcess, this_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
 __all__ = [
     "Descriptor",
-    "close_inherited",
     "fill_standard_streams",
     "hang_up",
     "private",
@@ -26,15 +26,9 @@ __all__ = [
     "private_pair",
 ]
 
+C = TypeVar("C", bound=OwnsDescriptor)
 
-class Closable(Protocol):
-    def close(self) -> None: ...
-
-
-C = TypeVar("C", bound=Closable)
-
-opened: WeakSet[Closable] = WeakSet()
-opening = threading.RLock()
+opening = PerProcess(threading.RLock)
 
 
 class Descriptor:
@@ -47,6 +41,10 @@ class Descriptor:
         """Return its number; -1 once it is closed."""
         return next(iter(self._numbers), -1)
 
+    def detach(self) -> int:
+        """Return its number, and leave it open; -1 once it is closed."""
+        return self._numbers.pop() if self._numbers else -1
+
     def close(self, _close: Callable[[int], None] = os.close) -> None:
         """Close it. May be repeated, even while the interpreter exits."""
         if self._numbers:
@@ -57,25 +55,27 @@ class Descriptor:
 
 def private(make: Callable[[], C]) -> C:
     """Return what `make` opens, which must not block."""
-    with opening:
+    with opening.get():
         made = make()
-        opened.add(made)
+        this_process().close_in_children(made)
         return made
 
 
 def private_descriptors(make: Callable[[], Iterable[int]]) -> list[Descriptor]:
     """Own the descriptors that `make` opens."""
-    with opening:
+    with opening.get():
         made = [Descriptor(number) for number in make()]
-        opened.update(made)
+        for one in made:
+            this_process().close_in_children(one)
         return made
 
 
 def private_pair(kind: int = socket.SOCK_STREAM) -> tuple[socket.socket, socket.socket]:
     """Return two connected sockets."""
-    with opening:
+    with opening.get():
         pair = socket.socketpair(socket.AF_UNIX, kind)
-        opened.update(pair)
+        for one in pair:
+            this_process().close_in_children(one)
     for one in pair:
         one.settimeout(None)  # whatever `socket.setdefaulttimeout` says
     return pair
@@ -94,22 +94,4 @@ def fill_standard_streams() -> None:
     os.close(number)
 
 
-def close_inherited() -> None:
-    """Close a child's copies, which does not affect the parent."""
-    global opening
-    opening = threading.RLock()
-    for one in list(opened):
-        with contextlib.suppress(OSError):
-            one.close()
-    opened.clear()
-
-
-def before_fork() -> None:
-    opening.acquire()
-
-
-def after_fork() -> None:
-    opening.release()
-
-
-os.register_at_fork(before=before_fork, after_in_parent=after_fork, after_in_child=close_inherited)
+os.register_at_fork(before=lambda: opening.get().acquire(), after_in_parent=lambda: opening.get().release())

@@ -15,6 +15,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, cast
 
+from tenure._forks import this_process
 from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
 from tenure._version import __version__
@@ -62,6 +63,7 @@ class Holder:
         self._directory = directory
         self._arguments = arguments
         self._pid = os.getpid()
+        self._here = this_process().here
         self._closing = False
         self._exporter: Exporter | None = None
         self._not_exported = ""  # the reason
@@ -108,7 +110,7 @@ class Holder:
     def _accept(self) -> None:
         arrivals = select.poll()
         arrivals.register(self._listener, select.POLLIN)
-        while arrivals.poll() and not self._closing and os.getpid() == self._pid:  # a greenlet survives a fork
+        while arrivals.poll() and not self._closing and self._here[0]:  # a greenlet survives a fork
             try:
                 self.serve(private(lambda: self._listener.accept()[0]))
             except OSError:  # out of descriptors
@@ -130,7 +132,7 @@ class Holder:
                 try:
                     (name, arguments, named), _ = receive(connection)
                     if name == "attach":
-                        self._welcome(connection)
+                        self._welcome(connection, takes_records=named.get("takes_records", True))
                         connection.recv(1)
                     else:
                         send(connection, self._answer(name, arguments, named))
@@ -139,7 +141,7 @@ class Holder:
         finally:
             self._forget(connection)
 
-    def _welcome(self, connection: socket.socket) -> None:
+    def _welcome(self, connection: socket.socket, *, takes_records: bool) -> None:
         config = self.engine.config
         welcome = {
             "protocol": PROTOCOL,

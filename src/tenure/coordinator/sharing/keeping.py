@@ -20,6 +20,7 @@ import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from tenure._forks import is_uwsgi_master
 from tenure.coordinator.sharing.descriptors import fill_standard_streams, private_pair
 from tenure.coordinator.sharing.directory import SharedDirectory
 from tenure.coordinator.sharing.holder import Holder
@@ -43,15 +44,14 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mappi
     Raises:
         OSError: no keeper can be started.
     """
-    if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.startswith("python"):
-        raise OSError(f"{sys.executable!r} is not a Python interpreter")
+    python = interpreter()
     ours, private_end = private_pair()
     with private_end:  # gevent starts processes by a fork, which would close it
         theirs = private_end.dup()
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
     try:
         process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "tenure.keeper", directory.path],
+            [python, "-P", "-m", "tenure.keeper", directory.path],
             stdin=theirs.fileno(),
             stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
             stderr=subprocess.DEVNULL,
@@ -60,8 +60,9 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mappi
             start_new_session=True,
         )
         theirs.close()
-        with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
-            threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
+        if not is_uwsgi_master():  # which reaps its children itself
+            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
+                threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
         send(ours, arguments, [claim.fileno()])
     except BaseException:
         ours.close()
@@ -70,6 +71,19 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mappi
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return ours
+
+
+def interpreter() -> str:
+    """Return the program that runs the keeper. Raises `OSError` if there is none."""
+    if not getattr(sys, "frozen", False):
+        if Path(sys.executable or "").name.startswith("python"):
+            return sys.executable
+        if "uwsgi" in sys.modules:  # it embeds an installed Python, and gives its own path as the executable
+            name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"
+            for prefix in (sys.exec_prefix, sys.base_exec_prefix):
+                if os.access(found := Path(prefix, "bin", name), os.X_OK):
+                    return str(found)
+    raise OSError(f"{sys.executable!r} is not a Python interpreter")
 
 
 def search_path() -> str:
@@ -95,17 +109,17 @@ class Keeper(Holder):
     def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
         arguments, (claim,) = receive(starter)
         self._changed = threading.Condition()
-        self._attached = {starter: False}  # whether each has had its welcome, and so can take log records
+        self._attached = {starter: False}  # whether each takes log records; none does before its welcome
         self._deserted = False
         super().__init__(directory, claim, arguments)
         self.serve(starter)
 
-    def _welcome(self, connection: socket.socket) -> None:
+    def _welcome(self, connection: socket.socket, *, takes_records: bool) -> None:
         with self._changed:
             if self._deserted:
                 raise ConnectionError("the keeper is ending")
-            super()._welcome(connection)
-            self._attached[connection] = True
+            super()._welcome(connection, takes_records=takes_records)
+            self._attached[connection] = takes_records
             self._changed.notify_all()
 
     def _forget(self, connection: socket.socket) -> None:

@@ -3,6 +3,9 @@
 A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the claim: a process
 that opens the store then holds the member itself, and one that has lost its holder starts the keeper. That happens
 even if no call is waiting, since the group needs its member. All stores of one directory in a process share one link.
+
+uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
+at once, and its callers do the thread's work.
 """
 
 from __future__ import annotations
@@ -10,18 +13,17 @@ from __future__ import annotations
 import atexit
 import contextlib
 import logging
-import os
 import socket
 import sys
 import threading
 import time
 from typing import TYPE_CHECKING, Any
 
-from tenure.coordinator import forks
+from tenure._forks import PerProcess, is_uwsgi_master, this_process
 from tenure.coordinator.services import background
 from tenure.coordinator.sessions import Session
 from tenure.coordinator.sharing.attachment import Attachment
-from tenure.coordinator.sharing.descriptors import close_inherited, hang_up
+from tenure.coordinator.sharing.descriptors import hang_up
 from tenure.coordinator.sharing.holder import Holder
 from tenure.coordinator.sharing.keeping import start_keeper
 from tenure.engine.lifecycle import LAST_CALL_S
@@ -40,6 +42,7 @@ logger = logging.getLogger("tenure.sharing")
 POLL_S = 0.005  # while another process opens or closes the member
 RETRY_S = 0.5  # after the member could not be opened
 YIELD_S = 2.0  # for which a new process leaves a takeover to attached ones; they may all be stopped
+HANDSHAKE_S = 120.0  # for which a caller waits for a holder's welcome; a keeper loads the data first
 
 
 class Link:
@@ -51,11 +54,13 @@ class Link:
         trouble: why the last attempt to attach or to open the member has failed.
         obstacle: until when the holder's last explanation of a timeout is reused, and its text.
         opening: whether this process is opening the member now.
+        here: the mark of the process that the link belongs to.
+        has_no_thread: whether callers must `tend` it.
     """
 
     def __init__(self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any]) -> None:
         self.directory = directory
-        self.pid = os.getpid()
+        self.here = this_process().here
         self.session = Session()
         self.attachment: Attachment | None = None
         self.welcome = welcome
@@ -65,32 +70,62 @@ class Link:
         self.closed = False
         self.users = 0
         self._arguments = arguments
-        self._wants_keeper = bool(welcome)
+        self._wants_keeper = bool(welcome) or is_uwsgi_master()
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
         self._how_to_close: dict[str, Any] = {}
+        self._tending = threading.RLock()
         self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
-        self._thread.start()
+        self.has_no_thread = is_uwsgi_master()
+        if not self.has_no_thread:
+            self._thread.start()
+
+    def tend(self) -> None:
+        """Do a step of the thread's work if there is no thread. Start it once this process has become a worker."""
+        if not self.has_no_thread or not self.here[0]:
+            return
+        with self._tending:
+            if not self.has_no_thread or self.closed:
+                return
+            if not is_uwsgi_master():
+                self.directory.mark_attached(self.attachment is not None)
+                self._thread.start()
+                self.has_no_thread = False
+                return
+            if self.attachment is not None and self.attachment.has_ended():
+                self._detach(self.attachment)
+            if self.attachment is None:
+                self._try_to_attach()
 
     def _run(self) -> None:
-        while not self.closed and os.getpid() == self.pid:  # a greenlet survives a fork
-            try:
-                attachment = self._find_holder()
-            except Exception as error:  # noqa: BLE001 - the callers that wait report it
-                self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
-                continue
-            if attachment is None:
-                time.sleep(POLL_S)
-                continue
-            self.directory.mark_attached(True)
-            self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
-            self._wants_keeper = True
-            attachment.follow()
-            self._release()  # before the channels end, so that accepted writes get their replies
-            self.attachment = None
-            attachment.end()
+        while self.here[0]:  # a greenlet survives a fork
+            if (attachment := self.attachment) is not None:
+                attachment.follow()
+                self._detach(attachment)
+            elif self.closed:
+                break
+            else:
+                self._try_to_attach()
         self._release()
+
+    def _try_to_attach(self) -> None:
+        try:
+            attachment = self._find_holder()
+        except Exception as error:  # noqa: BLE001 - the callers that wait report it
+            self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
+            return
+        if attachment is None:
+            time.sleep(POLL_S)
+            return
+        self.directory.mark_attached(not is_uwsgi_master())
+        self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
+        self._wants_keeper = True
+
+    def _detach(self, attachment: Attachment) -> None:
+        self._release()  # before the channels end, so that accepted writes get their replies
+        self.attachment = None
+        attachment.end()
 
     def _note(self, trouble: Exception) -> None:
         if self.welcome and not self.closed and str(trouble) != str(self.trouble):
@@ -147,7 +182,9 @@ class Link:
     def _attach(self, connection: socket.socket) -> Attachment | None:
         self._connection = connection
         try:
+            connection.settimeout(HANDSHAKE_S if is_uwsgi_master() else None)
             attachment = Attachment(connection)
+            connection.settimeout(None)
         except Exception as error:
             connection.close()
             if isinstance(error, ConnectionError):
@@ -160,7 +197,7 @@ class Link:
     def _release(self) -> None:
         if self._connection is not None:
             self._connection.close()
-        if not self.closed or os.getpid() != self.pid:
+        if not self.closed or not self.here[0]:
             return
         self.directory.mark_attached(False)
         if self._holder is not None:
@@ -173,10 +210,18 @@ class Link:
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Detach, and end the member if this process holds it. The last process also waits for the keeper's end."""
         self._how_to_close = {"graceful": graceful, "timeout": timeout}
-        self.closed = True
+        with self._tending:
+            self.closed = True
+        limit_s = self.welcome.get("shutdown_timeout_s", 0) + LAST_CALL_S
         if self._connection is not None:
             hang_up(self._connection, socket.SHUT_WR)
-        self._thread.join(self.welcome.get("shutdown_timeout_s", 0) + LAST_CALL_S)
+        if self.has_no_thread:
+            if self._connection is not None and self.attachment is not None:
+                with contextlib.suppress(OSError):  # it is closed already
+                    self._connection.settimeout(limit_s)
+            self._run()
+            return
+        self._thread.join(limit_s)
         if self._connection is not None:  # a stopped holder does not answer
             hang_up(self._connection)
         self._thread.join()
@@ -186,7 +231,7 @@ class Links:
     """The links of one process, by directory."""
 
     def __init__(self) -> None:
-        self.pid = os.getpid()
+        self._here = this_process().here
         self.lock = threading.RLock()
         self._links: dict[tuple[int, int], Link] = {}
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
@@ -219,20 +264,17 @@ class Links:
 
     def close_all(self) -> None:
         """Detach from every member, at the end of the process."""
-        if os.getpid() == self.pid:
+        if self._here[0]:
             background.close_all()  # in a child process, this handler can run before theirs
             for link in list(self._links.values()):
                 link.close()
 
 
-links = forks.PerProcess(Links)
+links = PerProcess(Links)
 # Registered now, so that a forked child closes its stores after the exit handlers that it inherits.
 atexit.register(lambda: links.get().close_all())
 
 
 def links_of_process() -> Links:
     """Return this process's links."""
-    if links.get().pid != os.getpid():  # forked by code that does not run Python's fork handlers
-        close_inherited()
-        forks.begin_anew()
     return links.get()

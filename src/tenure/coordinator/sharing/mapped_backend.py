@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tenure._forks import PerProcess
 from tenure._store.lease_reads import ReaderCell
 from tenure._store.reading import UNDECIDED
-from tenure.coordinator import commands, forks
+from tenure.coordinator import commands
 from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, left_of
@@ -38,7 +39,7 @@ class MappedBackend(SocketBackend):
     def __init__(self, directory: SharedDirectory, arguments: MemberArguments) -> None:
         self._cell = ReaderCell()
         self.lease_source = (None, self._cell)
-        self._alarm = forks.PerProcess(lambda: Alarm(self._watched))
+        self._alarm = PerProcess(lambda: Alarm(self._watched))
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments)
 

@@ -57,7 +57,7 @@ def receive(connection: socket.socket) -> tuple[Any, list[Descriptor]]:
     """Wait for a message and its descriptors. Raises `OSError` at the end of the connection."""
     numbers = array.array("i")
     connection.recv(1, socket.MSG_PEEK)  # waits here, where it does not delay forks
-    with descriptors.opening:
+    with descriptors.opening.get():
         room = socket.CMSG_SPACE(MOST_DESCRIPTORS * numbers.itemsize)
         size, rights, flags, _ = connection.recvmsg(SIZE_BYTES, room, socket.MSG_CMSG_CLOEXEC)
         for _, _, data in rights:

@@ -11,7 +11,6 @@ from tenure.coordinator.member_store import Store
 from tenure.coordinator.sharing.descriptors import fill_standard_streams
 from tenure.coordinator.sharing.directory import SharedDirectory
 from tenure.coordinator.sharing.holder import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
-from tenure.coordinator.sharing.link import links_of_process
 from tenure.coordinator.sharing.mapped_backend import MappedBackend
 
 if TYPE_CHECKING:
@@ -47,7 +46,6 @@ class SharedStore(Store):
     _backend: MappedBackend
 
     def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments) -> None:
-        links_of_process()  # notices a fork before anything is opened
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path

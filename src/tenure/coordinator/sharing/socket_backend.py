@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -56,6 +55,7 @@ class SocketBackend(CommandReads):
         self._link = link = links_of_process().acquire(directory, arguments.plain(), {})
         try:
             deadline = now_s() + OPEN_S
+            link.tend()
             while link.attachment is None:
                 if (trouble := link.trouble) is not None:
                     raise trouble
@@ -64,6 +64,7 @@ class SocketBackend(CommandReads):
                 if now_s() > deadline:
                     raise Timeout(f"the process that holds the member of {directory.path} does not answer")
                 time.sleep(POLL_S)
+                link.tend()
             arguments.check_against(link.welcome["arguments"], link.welcome["pid"])
         except BaseException:
             self.close()
@@ -72,11 +73,13 @@ class SocketBackend(CommandReads):
     def link(self) -> Link:
         """Return this process's link. Raises `Closed`."""
         self.check()
-        if self._link.pid != os.getpid():
+        if not self._link.here[0]:
             links = links_of_process()
             with links.lock:
-                if self._link.pid != links.pid:
+                if not self._link.here[0]:
                     self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome)
+        if self._link.has_no_thread:
+            self._link.tend()
         return self._link
 
     def attachment(self, timeout_s: float | None) -> Attachment:
@@ -102,7 +105,7 @@ class SocketBackend(CommandReads):
         links = links_of_process()
         with links.lock:
             was_closed, self._closed = self._closed, True
-            is_last = not was_closed and self._link.pid == links.pid and links.release(self._link)
+            is_last = not was_closed and self._link.here[0] and links.release(self._link)
         if is_last:
             self._link.close(graceful=graceful, timeout=timeout)
 
@@ -253,6 +256,7 @@ class Attempts:
         elif now >= self.deadline:
             error = (timed_out if self._in_doubt else given_up)(self._call, self._obstacle(answer))
         else:
+            self.link.tend()
             return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
         if self._in_doubt and not isinstance(error, OutcomeUnknown):
             raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_FATE}") from error

@@ -1,0 +1,214 @@
+"""Children of a fork that runs none of Python's hooks, as uWSGI and C extensions make them."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+
+import tenure
+from tenure.coordinator.store import free_addresses
+
+pytestmark = pytest.mark.timeout(120)
+
+BEGINNING = '''
+import asyncio, ctypes, dataclasses, os, signal, sys, threading, time, traceback, warnings
+import concurrent.futures.thread, logging, random  # they register their hooks now
+
+warnings.simplefilter("ignore", DeprecationWarning)  # of forks beside threads
+os.register_at_fork = lambda **hooks: None
+import tenure
+from tenure.errors import ForkedProcess, Timeout
+
+address, directory = sys.argv[1:]
+
+
+def forked(work, end=os._exit):
+    """Start a child that calls `work`.
+
+    Beside another thread, the C library's fork can leave the GIL itself broken. `os.fork` mends that, and runs no hook
+    of tenure's here either.
+    """
+    child = ctypes.PyDLL(None).fork() if threading.active_count() == 1 else os.fork()
+    if child == 0:
+        signal.alarm(40)
+        try:
+            work()
+        except BaseException:
+            traceback.print_exc()
+            os._exit(1)
+        end(0)
+    return child
+
+
+def succeed(*children):
+    assert [os.waitpid(child, 0)[1] for child in children] == [0] * len(children)
+
+
+def until(condition):
+    while not condition():
+        time.sleep(0.01)
+'''
+OPEN = {
+    "connect": "store = tenure.connect(address, timeout=30)\n",
+    "shared": "store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=30))\n",
+}
+stores = pytest.mark.parametrize("opening", OPEN.values(), ids=OPEN)
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs a program beside a new member, and expects it to end without an error."""
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+
+        def run_program(*parts, before="", options=()):
+            program = before + BEGINNING + "".join(map(textwrap.dedent, parts))
+            command = [sys.executable, *options, "-c", program, member.engine.redis_address, tmp_path / "data"]
+            done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=100)
+            assert done.returncode == 0, done.stderr
+
+        yield run_program
+
+
+COUNTING = """
+    store.increment("n")
+
+    def count(name):
+        store[name] = name.encode()
+        for _ in range(20):
+            store.increment("n")
+            assert store[name] == name.encode()
+
+    succeed(*[forked(lambda: count(f"child/{number}")) for number in range(3)])
+    succeed(forked(lambda: succeed(forked(lambda: count("grandchild")))))
+    count("parent")
+    assert store["n"] == b"101"
+"""
+
+
+@stores
+def test_each_process_gets_its_own_answers_and_every_write_counts(run, opening):
+    run(opening, COUNTING)
+
+
+@pytest.mark.uninstrumented
+def test_a_client_without_compiled_code_notices_the_fork(run, tmp_path):
+    ignored = shutil.ignore_patterns("*.so", "__pycache__")
+    shutil.copytree(Path(tenure.__file__).parent, tmp_path / "tenure", ignore=ignored)
+    check = "assert not tenure._installation.has_compiled_core()\n"
+    run(OPEN["connect"], check, COUNTING, options=("-E", "-S"))
+
+
+@pytest.mark.parametrize("advice", ["raise OSError(22, 'unknown')", "pass"], ids=["refused", "ignored"])
+def test_the_process_id_serves_where_the_kernel_wipes_no_page(run, advice):
+    kernel = f"import mmap\nclass Page(mmap.mmap):\n    def madvise(self, advice): {advice}\nmmap.mmap = Page\n"
+    run(OPEN["connect"], COUNTING, before=kernel)
+
+
+@stores
+def test_a_child_neither_holds_nor_releases_its_parents_lock(run, opening):
+    program = """
+        def child():
+            assert lock.lost.is_set()
+            lock.__exit__(None, None, None)
+
+        with store.lock("nightly", ttl=100) as lock:
+            succeed(forked(child))
+            try:
+                with store.lock("nightly", timeout=0):
+                    sys.exit("two holders")
+            except Timeout:
+                assert not lock.lost.is_set()
+    """
+    run(opening, program)
+
+
+@stores
+def test_settings_follow_the_keys_in_a_child(run, opening):
+    program = """
+        settings = store.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))
+
+        def child():
+            for n in (1, 2):
+                store.json["app/n"] = n
+                until(lambda: settings.n == n)
+
+        succeed(forked(child))
+    """
+    run(opening, program)
+
+
+@stores
+def test_a_child_sends_its_own_counts_and_not_its_parents(run, opening):
+    program = """
+        for _ in range(7):
+            store.limit("k", 1000, per=3600)
+        succeed(forked(lambda: store.limit("k", 1000, per=3600), end=sys.exit))
+        until(lambda: int(store.get("tenure:limit:3600000:k", 0)) >= 8)
+        assert store["tenure:limit:3600000:k"] == b"8"
+    """
+    run(opening, program)
+
+
+def test_a_child_exits_although_its_parent_has_threads_for_asyncio(run):
+    program = """
+        asyncio.run(store.aio.increment("n"))
+        assert not concurrent.futures.thread._threads_queues  # Python would wait for these at the child's exit
+        assert all(one.daemon for one in threading.enumerate() if one is not threading.main_thread())
+        succeed(forked(lambda: asyncio.run(store.aio.increment("n")), end=sys.exit))
+        assert store.increment("n") == 3
+    """
+    run(OPEN["connect"], program)
+
+
+@stores
+def test_a_daemon_keeps_the_files_that_it_opened_before_its_first_call(run, opening):
+    program = """
+        store.increment("n")
+
+        def daemon():
+            os.closerange(3, 1000)
+            files = [os.open(os.devnull, os.O_RDONLY) for _ in range(60)]
+            assert store.increment("n") == 2
+            assert all(os.path.samestat(os.fstat(one), os.stat(os.devnull)) for one in files)
+
+        succeed(forked(daemon))
+    """
+    run(opening, program)
+
+
+def test_a_child_that_was_refused_keeps_neither_the_directory_nor_the_ports_of_a_killed_member(run):
+    redis, admin = free_addresses([1, 2]).values()
+    program = f"""
+        def open_member():
+            return tenure.open(directory, redis={redis!r}, admin={admin!r})
+
+        def child(store, parent):
+            try:
+                store.get("n")
+            except ForkedProcess:
+                os.kill(parent, signal.SIGKILL)
+                until(lambda: not os.path.exists(f"/proc/{{parent}}"))
+                os.write(writer, b"orphaned")
+                os.read(ending[0], 1)
+
+        def member():
+            store, parent = open_member(), os.getpid()
+            store["n"] = b"1"
+            succeed(forked(lambda: child(store, parent)))
+
+        (reader, writer), ending = os.pipe(), os.pipe()
+        os.waitpid(forked(member), 0)
+        os.close(writer)
+        try:
+            assert os.read(reader, 8) == b"orphaned"
+            with open_member() as store:
+                assert store["n"] == b"1"
+        finally:
+            os.write(ending[1], b".")
+    """
+    run(program)
