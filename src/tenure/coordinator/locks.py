@@ -6,15 +6,21 @@ in time. But messages that it has already sent may arrive later, which is what t
 so a service that remembers the highest one can reject a stale holder.
 
 A caller that gives up while it waits leaves the queue, and gives the lock back if it was granted in that instant.
+
+A lock belongs to its block, and not to a thread. A web framework may enter and leave a block in different threads of a
+pool, and give one thread to many requests.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import math
 import secrets
 import threading
+from collections import OrderedDict
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
 from tenure._forks import PerProcess, this_process
@@ -39,6 +45,9 @@ MOST_NAME = 1000
 GRACE_S = 5.0  # extra time for the answer when the wait for a lock times out
 WITHDRAWAL_S = 1.0  # how long a caller that gives up waits for confirmation that it does not hold the lock
 TAKEN = "another client has the lock"
+BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
+
+entering: contextvars.ContextVar[None] = contextvars.ContextVar("tenure.lock")  # only its tokens matter
 
 Steps: TypeAlias = "Generator[tuple[bytes, float | None], ProposalResult, None]"  # requests and their time limits
 
@@ -199,10 +208,89 @@ class AsyncLoss(asyncio.Event):
         return True
 
 
+def running_task() -> asyncio.Task[Any] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # no event loop runs in this thread
+        return None
+
+
+class Block:
+    """The outermost `with` of a held lock, and the blocks inside it. Any thread."""
+
+    def __init__(self) -> None:
+        self._thread = threading.get_ident()  # under gevent, the greenlet
+        self._task = running_task()
+        self._token = entering.set(None)
+        self._counting = threading.RLock()
+        self._depth = 1
+
+    def enter_again(self) -> bool:
+        """Count one more block if the caller has the thread, the task and the very context that entered."""
+        if self._thread != threading.get_ident() or self._task is not running_task():
+            return False
+        with self._counting:
+            if self._depth == 0:
+                return False
+            try:
+                entering.reset(self._token)
+            except ValueError:  # another context, which may be a copy
+                return False
+            self._token = entering.set(None)
+            self._depth += 1
+            return True
+
+    def leave(self) -> bool:
+        """Count one block less. Returns whether it was the last."""
+        with self._counting:
+            if self._depth == 0:
+                return False
+            self._depth -= 1
+            return self._depth == 0
+
+    def needs_this_thread(self) -> bool:
+        """Whether it cannot end while the caller, which is not inside it, blocks its thread."""
+        if self._thread != threading.get_ident() or self._depth == 0:
+            return False
+        return running_task() is not None or (self._task is not None and not self._task.done())
+
+
+class AsyncTurn:
+    """Admits one task at a time, in order of arrival. Unlike `asyncio.Lock`, it serves any number of event loops."""
+
+    def __init__(self) -> None:
+        self._changing = threading.RLock()
+        self._queue: OrderedDict[Future[None], None] = OrderedDict()  # the first has the turn
+
+    async def acquire(self) -> None:
+        """Wait for the turn."""
+        mine: Future[None] = Future()
+        mine.set_running_or_notify_cancel()  # a cancelled task leaves the queue by itself
+        with self._changing:
+            self._queue[mine] = None
+            if len(self._queue) == 1:
+                return
+        try:
+            await asyncio.wrap_future(mine)
+        except BaseException:
+            self.release(mine)
+            raise
+
+    def release(self, leaving: Future[None] | None = None) -> None:
+        """Pass the turn on, or take a waiting task out of the queue."""
+        with self._changing:
+            first = next(iter(self._queue))
+            del self._queue[leaving or first]
+            following = next(iter(self._queue), None)
+        if following is not None and following is not first:
+            following.set_result(None)
+
+
 class Lock:
     """A lock of the whole group, for `with`; get it as `kv.lock(name)`. A thread of its own renews it.
 
-    It is reusable and reentrant. Any thread may enter it, one at a time.
+    It is reusable, and admits one block at a time. A block may enter it again from the same thread, task and context.
+    Any thread may leave the block.
 
     Attributes:
         lost: an event that is set once another client may hold the lock, although it was not released.
@@ -212,8 +300,8 @@ class Lock:
         self._backend = coordinator
         self._claim = Claim(name, ttl)
         self._timeout = timeout
-        self._turn = PerProcess(threading.RLock)
-        self._depth = 0
+        self._turn = PerProcess(threading.Lock)
+        self._block: Block | None = None
         self.lost: threading.Event = Loss(self._claim)
 
     @property
@@ -229,19 +317,22 @@ class Lock:
     def __enter__(self) -> Self:
         self._backend.check()
         deadline = deadline_of(self._timeout)
+        if (block := self._block) is not None and not self._claim.is_inherited:
+            if block.enter_again():
+                return self
+            if block.needs_this_thread():
+                raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline in (None, math.inf) else Timeout(BLOCKS_ITS_HOLDER)
         if not self._turn.get().acquire(timeout=-1 if self._timeout is None else max(0.0, self._timeout)):
             raise Timeout(TAKEN)
         try:
-            if self._depth == 0 or self._claim.is_inherited:
-                self._begin(left_of(deadline))
+            self._begin(left_of(deadline))
         except BaseException:
             self._turn.get().release()
             raise
-        self._depth += 1
         return self
 
     def _begin(self, timeout: float | None) -> None:
-        self._depth = 0
+        self._block = None
         if not self._claim.is_new:
             self._claim = self._claim.again()
             self.lost = Loss(self._claim)
@@ -255,6 +346,7 @@ class Lock:
                 while True:
                     request, limit_s = steps.send(self._backend.dispatch_once(request, timeout=limit_s))
             self._keeper.start()
+            self._block = Block()
         except BaseException as error:
             self._over.set()
             if claim.may_be_held(error):
@@ -262,18 +354,17 @@ class Lock:
             raise
 
     def __exit__(self, *exc_info: Any) -> None:
-        claim = self._claim
-        if claim.is_inherited or self._depth == 0:  # it belongs to the parent process, which keeps it
+        claim, block = self._claim, self._block
+        if claim.is_inherited or block is None or not block.leave():  # the parent process keeps an inherited one
             return
-        self._depth -= 1
         try:
-            if self._depth == 0:
-                self._over.set()
-                try:
-                    self._keeper.join()
-                finally:
-                    claim.end()
-                    self._give_back(claim, claim.leave_s)
+            self._block = None
+            self._over.set()
+            try:
+                self._keeper.join()
+            finally:
+                claim.end()
+                self._give_back(claim, claim.leave_s)
         finally:
             self._turn.get().release()
 
@@ -295,7 +386,8 @@ class Lock:
 class AsyncLock:
     """A lock of the whole group, for `async with`; get it as `kv.aio.lock(name)`. A task of its own renews it.
 
-    It is reusable and reentrant. Any task may enter it, one at a time.
+    It is reusable, and admits one block at a time. A block may enter it again from the same task and context. Any task
+    or event loop may leave the block.
 
     Attributes:
         lost: an event that is set once another client may hold the lock, although it was not released.
@@ -305,9 +397,8 @@ class AsyncLock:
         self._backend = coordinator
         self._claim = Claim(name, ttl)
         self._timeout = timeout
-        self._turn = PerProcess(asyncio.Lock)
-        self._owner: asyncio.Task[Any] | None = None
-        self._depth = 0
+        self._turn = PerProcess(AsyncTurn)
+        self._block: Block | None = None
         self.lost: asyncio.Event = AsyncLoss(self._claim)
 
     @property
@@ -322,9 +413,8 @@ class AsyncLock:
 
     async def __aenter__(self) -> Self:
         self._backend.check()
-        if self._depth == 0 or self._claim.is_inherited or self._owner is not asyncio.current_task():
+        if (block := self._block) is None or self._claim.is_inherited or not block.enter_again():
             await self._begin(deadline_of(self._timeout))
-        self._depth += 1
         return self
 
     async def _begin(self, deadline: float | None) -> None:
@@ -334,6 +424,7 @@ class AsyncLock:
         except TimeoutError:
             raise Timeout(TAKEN) from None
         try:
+            self._block = None
             if not self._claim.is_new:
                 self._claim = self._claim.again()
                 self.lost = AsyncLoss(self._claim)
@@ -341,9 +432,8 @@ class AsyncLock:
         except BaseException:
             self._turn.get().release()
             raise
-        self._keeper = asyncio.create_task(self._keep(self._claim))
-        self._owner = asyncio.current_task()
-        self._depth = 0
+        self._block = Block()
+        self._keeper = asyncio.create_task(self._keep(self._claim, self._block, self.lost))
 
     async def _take(self, claim: Claim, timeout_s: float | None) -> None:
         steps = claim.take(timeout_s)
@@ -360,32 +450,36 @@ class AsyncLock:
             raise
 
     async def __aexit__(self, *exc_info: Any) -> None:
-        claim = self._claim
-        if claim.is_inherited or self._depth == 0:  # it belongs to the parent process, which keeps it
+        claim, block = self._claim, self._block
+        if claim.is_inherited or block is None or not block.leave():  # the parent process keeps an inherited one
             return
-        self._depth -= 1
-        if self._depth:
-            return
-        self._keeper.cancel()
+        self._block = None
+        if (loop := self._keeper.get_loop()) is asyncio.get_running_loop():
+            self._keeper.cancel()
+        else:
+            with contextlib.suppress(RuntimeError):  # that loop is closed
+                loop.call_soon_threadsafe(self._keeper.cancel)
         claim.end()
         self._leaving = asyncio.ensure_future(self._give_back(claim))
         try:
             await asyncio.shield(self._leaving)  # release it even if this task is cancelled
         finally:
-            self._owner = None
             self._turn.get().release()
 
     async def _give_back(self, claim: Claim) -> None:
         with contextlib.suppress(TenureError):  # it expires anyway
             await self._backend.dispatch_once_for_asyncio(claim.ask(locks.GIVE_BACK), claim.leave_s)
 
-    async def _keep(self, claim: Claim) -> None:
+    async def _keep(self, claim: Claim, block: Block, lost: asyncio.Event) -> None:
         while True:
             await asyncio.sleep(claim.until_renewal_s())
             request, limit_s = claim.renew()
             kept = True
             with contextlib.suppress(TenureError):  # there is time to retry
                 kept = claim.was_renewed(await self._backend.dispatch_once_for_asyncio(request, limit_s))
+            if self._block is not block:  # it was left in another thread
+                claim.end()
+                return
             if not kept or claim.is_lost():
-                self.lost.set()
+                lost.set()
                 return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import signal
 import subprocess
 import sys
@@ -18,7 +19,7 @@ from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
 from tenure.coordinator import clock, locks, remote
 from tenure.coordinator.connection import Connection
 from tenure.engine.addresses import dialled
-from tenure.errors import Closed, OutcomeUnknown, Timeout
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 from tenure.testing import Cluster
 
 pytestmark = pytest.mark.timeout(120)
@@ -141,6 +142,96 @@ def test_one_lock_object_admits_one_thread_at_a_time(store):
             return alone
 
         assert all(await asyncio.gather(*(enter() for _ in range(6))))
+
+    asyncio.run(use())
+
+
+def is_free(store):
+    with contextlib.suppress(Timeout), store.lock("nightly", ttl=TTL_S, timeout=0):
+        return True
+    return False
+
+
+def test_a_second_request_in_the_holders_thread_is_not_admitted(store):
+    """A framework runs each request in a context of its own, in any thread of its pool."""
+    lock = store.lock("nightly", ttl=TTL_S, timeout=0)
+    with lock:
+        for context in (contextvars.Context(), contextvars.copy_context()):
+            with pytest.raises(Timeout):
+                context.run(lock.__enter__)
+        for _ in range(2):
+            with lock:
+                pass
+        assert not is_free(store)
+    assert is_free(store)
+
+
+def test_any_thread_may_leave_the_block_and_the_next_request_then_gets_the_lock(store):
+    lock = store.lock("nightly", ttl=TTL_S, timeout=SOON_S)
+    with ThreadPoolExecutor(1) as pool:
+        first = pool.submit(contextvars.Context().run, lambda: lock.__enter__().token).result()
+        second = pool.submit(contextvars.Context().run, lambda: lock.__enter__().token)
+        lock.__exit__(None, None, None)
+        assert second.result() > first
+        lock.__exit__(None, None, None)
+    assert is_free(store)
+
+
+@pytest.mark.parametrize(("limit_s", "error"), [(None, InvalidArgument), (TTL_S, Timeout)])
+def test_a_task_does_not_block_the_thread_of_the_task_that_holds_the_lock(store, limit_s, error):
+    lock = store.lock("nightly", ttl=TTL_S, timeout=limit_s)
+
+    async def second():
+        with pytest.raises(error, match="its holder needs"), lock:
+            pass
+
+    async def first():
+        with lock:
+            await asyncio.create_task(second())
+
+    asyncio.run(first())
+    assert is_free(store)
+
+
+def test_event_loops_share_a_lock_object_and_any_of_them_may_leave_the_block(store):
+    lock = store.aio.lock("nightly", ttl=TTL_S, timeout=SOON_S)
+    inside = []
+
+    async def enter():
+        async with lock:
+            inside.append(1)
+            await asyncio.sleep(0.001)
+            return inside.pop() and not inside
+
+    async def several():
+        return all(await asyncio.gather(*(enter() for _ in range(4))))
+
+    with ThreadPoolExecutor(3) as pool:
+        assert all(pool.map(lambda _: asyncio.run(several()), range(3)))
+
+    async def hand_over():
+        await lock.__aenter__()
+        await asyncio.to_thread(asyncio.run, lock.__aexit__(None, None, None))
+
+    asyncio.run(hand_over(), debug=True)  # which reports a call from the wrong thread
+    assert is_free(store)
+
+
+def test_a_task_that_gives_up_its_turn_holds_up_no_other(store):
+    async def use():
+        lock = store.aio.lock("nightly", ttl=TTL_S)
+
+        async def enter():
+            async with lock:
+                return True
+
+        async with lock:
+            waiters = [asyncio.create_task(enter()) for _ in range(4)]
+            await asyncio.sleep(0)
+            waiters[1].cancel()
+        waiters[0].cancel()  # as it gets the turn
+        async with asyncio.timeout(SOON_S):
+            assert await asyncio.gather(*waiters[2:]) == [True, True]
 
     asyncio.run(use())
 
