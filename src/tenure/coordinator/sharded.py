@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Self, TypeVar, overload
 
 from tenure.coordinator.commands import deadline_of, key_bytes, left_of
 from tenure.coordinator.coordinator import Coordinator
+from tenure.coordinator.group_keys import GroupKeyValue
 from tenure.errors import InvalidArgument, SpansGroups
 
 if TYPE_CHECKING:
@@ -131,10 +132,20 @@ class ShardedKeyValue:
 
     def __init__(self, coordinator: ShardedCoordinator) -> None:
         self._coordinator = coordinator
+        self._stores: dict[Coordinator, KeyValue] = {}
 
     def of(self, key: Key) -> KeyValue:
-        """Return the store of the group that owns `key`, for locks, TTLs, counters and transactions."""
-        return self._coordinator.group_of(key).kv
+        """Return the store of the group that owns `key`, for locks, TTLs, counters and transactions.
+
+        Its calls raise `SpansGroups` for a key of another group.
+        """
+        return self._store_of(self._coordinator.group_of(key))
+
+    def _store_of(self, group: Coordinator) -> KeyValue:
+        if group not in self._stores:
+            group_of = self._coordinator.group_of
+            self._stores.setdefault(group, GroupKeyValue(group.kv, lambda key: group_of(key) is group))
+        return self._stores[group]
 
     @overload
     def get(
@@ -146,11 +157,11 @@ class ShardedKeyValue:
         self, key: Key, default: object = None, *, max_age: float | None = None, timeout: float | None = None
     ) -> object:
         """The value of `key`, or `default` if the key does not exist."""
-        return self.of(key).get(key, default, max_age=max_age, timeout=timeout)
+        return self._coordinator.group_of(key).kv.get(key, default, max_age=max_age, timeout=timeout)
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, timeout: float | None = None) -> None:
         """Set the value of `key`, with an optional TTL of `ex` seconds."""
-        self.of(key).set(key, value, ex=ex, timeout=timeout)
+        self._coordinator.group_of(key).kv.set(key, value, ex=ex, timeout=timeout)
 
     def get_many(
         self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
@@ -202,24 +213,25 @@ class ShardedKeyValue:
         return islice(merge(*listings, reverse=reverse), limit)
 
     def run(self, function: Callable[[Transaction], T], *, keys: Iterable[Key], timeout: float | None = None) -> T:
-        """`KeyValue.run` in the group that owns all of `keys`, which are those that the function may use.
+        """`KeyValue.run` in the group that owns all of `keys`. The function may use any key of that group.
 
         Raises:
-            SpansGroups: they belong to several groups; the function was not called.
+            SpansGroups: they belong to several groups, or the function has used a key of another group.
+                Nothing was written.
         """
-        return self._coordinator.only_group_of(keys).run(function, timeout=timeout)
+        return self._store_of(self._coordinator.only_group_of(keys)).run(function, timeout=timeout)
 
     def __getitem__(self, key: Key) -> bytes:
-        return self.of(key)[key]
+        return self._coordinator.group_of(key).kv[key]
 
     def __setitem__(self, key: Key, value: bytes) -> None:
-        self.of(key)[key] = value
+        self._coordinator.group_of(key).kv[key] = value
 
     def __delitem__(self, key: Key) -> None:
-        del self.of(key)[key]
+        del self._coordinator.group_of(key).kv[key]
 
     def __contains__(self, key: Key) -> bool:
-        return key in self.of(key)
+        return key in self._coordinator.group_of(key).kv
 
     def __len__(self) -> int:
         return sum(len(group.kv) for group in self._coordinator.groups)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -67,6 +68,82 @@ def test_what_would_span_groups_is_refused_before_anything_happens(sharded: Shar
     assert store["{cart}/3"] == b"a"
     with pytest.raises(InvalidArgument):
         ShardedCoordinator([])
+
+
+@pytest.fixture
+def foreign(sharded: ShardedCoordinator) -> str:
+    """A key that is not in the group of "home"."""
+    return next(f"k{n}" for n in range(100) if sharded.group_of(f"k{n}") is not sharded.group_of("home"))
+
+
+def test_a_transaction_that_uses_a_key_of_another_group_writes_nothing(sharded, foreign) -> None:
+    store = sharded.kv
+    store[foreign] = b"5"
+    uses = [
+        lambda txn: txn.set(foreign, b"1"),
+        lambda txn: txn.json.set(foreign, 1),
+        lambda txn: txn.delete(foreign),
+        lambda txn: txn.get(foreign, b"0"),
+        lambda txn: txn.pop(foreign, None),
+        lambda txn: foreign in txn,
+    ]
+    for use in uses:
+
+        def function(transaction, use=use):
+            transaction["home"] = b"1"
+            use(transaction)
+
+        with pytest.raises(SpansGroups, match=foreign):
+            store.run(function, keys=["home"])
+        with pytest.raises(SpansGroups), store.of("home").transaction() as transaction:
+            function(transaction)
+        with pytest.raises(SpansGroups):
+            asyncio.run(store.of("home").aio.run(function))
+    assert list(store.items()) == [(foreign.encode(), b"5")]
+    store.run(lambda txn: txn.set("{home}/undeclared", txn.get("home", b"none")), keys=["home"])
+    assert store["{home}/undeclared"] == b"none"
+
+
+CALLS = {
+    "set": lambda store, key: store.set(key, b"1"),
+    "set_many": lambda store, key: store.set_many({"home": b"1", key: b"1"}),
+    "set_if_absent": lambda store, key: store.set_if_absent(key, b"1"),
+    "compare_and_set": lambda store, key: store.compare_and_set(key, None, b"1"),
+    "increment": lambda store, key: store.increment(key=key),
+    "append": lambda store, key: store.append(key, b"1"),
+    "expire": lambda store, key: store.expire(key, ex=100),
+    "persist": lambda store, key: store.persist(key),
+    "pop": lambda store, key: store.pop(key, None),
+    "delete": lambda store, key: store.delete("home", key),
+    "json": lambda store, key: store.json.set(key, 1),
+    "get": lambda store, key: store.get(key, max_age=1),
+    "get_many": lambda store, key: store.get_many(["home", key]),
+    "exists": lambda store, key: store.exists(key),
+}
+
+
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+def test_the_store_of_a_group_refuses_the_keys_of_another(sharded, foreign, call) -> None:
+    home = sharded.kv.of("home")
+    with pytest.raises(SpansGroups):
+        call(home, foreign)
+    with pytest.raises(SpansGroups):
+        asyncio.run(call(home.aio, foreign))
+    assert len(sharded.kv) == 0
+    call(home, "{home}/1")
+    asyncio.run(call(home.aio, "{home}/2"))
+
+
+def test_a_key_in_the_wrong_group_stays_readable_and_limits_work_in_any_group(sharded, foreign) -> None:
+    home = sharded.kv.of("home")
+    with pytest.raises(SpansGroups):
+        home.snapshot().get(foreign)
+    sharded.group_of("home").kv[foreign] = b"misplaced"
+    assert home[foreign] == home.snapshot()[foreign] == home.run(lambda txn: txn[foreign]) == b"misplaced"
+    for number in range(10):
+        assert home.limit(f"k{number}", 1, per=100, exact=True)
+        assert home[f"tenure:limit:100000:k{number}"] == b"1"
+        assert home.delete(f"tenure:limit:100000:k{number}")
 
 
 def test_one_fence_a_group(sharded: ShardedCoordinator) -> None:
