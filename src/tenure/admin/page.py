@@ -67,12 +67,20 @@ class Page:
         """Refuse a request for stored data that comes from the wrong place. The server checks the token itself."""
         if headers.get("Sec-Fetch-Site", "same-origin") != "same-origin":
             raise HttpRefusal("Requests from other web sites are refused.", http_code="forbidden")
-        if not self._has_token and not (self._on_loopback and is_local_request(headers)):
-            raise HttpRefusal(
-                "This member has no admin token, so it shows keys and locks only if it listens on a loopback address "
-                "and you open it as localhost or by that address. Give it a token to see them from elsewhere.",
-                http_code="forbidden",
-            )
+        self.check_is_local(headers, shows_data=True)
+
+    def check_is_local(self, headers: Message, *, shows_data: bool) -> None:
+        """The rule of every route that a token would guard: without one, it serves only this machine.
+
+        An `insecure` endpoint on another address lets every client change the group, but shows no data.
+        """
+        if self._has_token or (is_local_request(headers) if self._on_loopback else not shows_data):
+            return
+        raise HttpRefusal(
+            "This member has no admin token, so it serves this request only if it listens on a loopback address and "
+            "you reach it as localhost or by that address, without a proxy. Give it a token to use it from elsewhere.",
+            http_code="forbidden",
+        )
 
     def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Answer a request for stored data, which has passed all checks."""

@@ -7,15 +7,14 @@ connections delay no request.
 
 A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
 or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
-page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. The admin page,
-at /, has routes and rules of its own: see `page.py`.
+page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. Without one,
+/v1/ and the admin page share a rule that keeps out proxies and foreign host names: see `page.py`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import hmac
-import ipaddress
 import json
 import logging
 import os
@@ -319,6 +318,7 @@ class AdminHandler(BaseHTTPRequestHandler):
                 self._answer_page(path, body)
                 return
             self._check_origin()
+            self.server.page.check_is_local(self.headers, shows_data=path == "/v1/backup")
             self._check_token()
             answer = self._operation(method, path, body)
         except TenureError as error:
@@ -371,8 +371,6 @@ class AdminHandler(BaseHTTPRequestHandler):
     def _send_backup(self, control: MemberControl, request: Mapping[str, Any]) -> None:
         from tenure.admin.backup import send_backup  # needs compiled modules, which clients of this package do not
 
-        if self.server.token is None and not ipaddress.ip_address(self.server.server_name).is_loopback:
-            raise wire.HttpRefusal("backups over the network need an admin_token_file", http_code="forbidden")
         with control.operation() as engine:
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 

@@ -51,6 +51,20 @@ def test_without_a_token_only_this_machine_sees_stored_data(without_token, heade
     assert [ask(without_token, path, {}, headers)[0] for path in ROUTES[:2]] == [status, status]
 
 
+@pytest.mark.parametrize("headers", [{"X-Forwarded-For": "192.0.2.1"}, {"Via": "1.1 proxy"}, {"Host": "public.test"}])
+def test_without_a_token_a_proxy_gets_no_backup_and_changes_nothing(without_token, headers):
+    for path in ("/v1/backup", "/v1/snapshot", "/v1/transfer-leader", "/v1/members"):
+        status, answer = ask(without_token, path, {}, headers)
+        assert (status, "no admin token" in answer["error"]["message"]) == (403, True)
+    assert ask(without_token, "/v1/cluster", None, headers)[0] == 403
+    assert ask(without_token, "/status", None, headers)[0] == 200
+    assert ask(without_token, "/v1/members")[0] == 200
+
+
+def test_with_the_token_a_proxy_may_use_the_operations(with_token):
+    assert ask(with_token, "/v1/members", None, BEARER | {"Host": "admin.test", "Via": "1.1 proxy"})[0] == 200
+
+
 def test_without_a_token_an_endpoint_for_other_machines_shows_no_data():
     headers = Message()
     headers["Host"] = "localhost"
