@@ -277,7 +277,8 @@ class KeyValue(LeaseReads, ServiceCalls):
                 before a restart. None: now.
 
         Raises:
-            Compacted: the changes since then are no longer kept, or the store was flushed: begin with a snapshot.
+            Compacted: the changes since then are no longer kept, the store was flushed, or `after` is beyond the
+                store's version, as after a restore: begin with a snapshot.
             Closed: the member was closed.
         """
         return self._backend.changes(*span(prefix, None, None), self.snapshot().version if after is None else after)

@@ -14,6 +14,7 @@ from tenure.coordinator import commands
 from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.backend import Backend
 from tenure.coordinator.commands import deadline_of, left_of
+from tenure.coordinator.cursors import check_cursor_async, with_checked_cursor
 from tenure.coordinator.dispatcher import awaited
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
@@ -124,7 +125,8 @@ class MemberBackend(Backend):
 
     def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
         """See `Backend`."""
-        return self._alarm.changes(watcher_of(self._machine.view, first, end, after))
+        view = self._machine.view
+        return with_checked_cursor(self, view, after, self._alarm.changes(watcher_of(view, first, end, after)))
 
     def _fence(self, timeout_s: float | None) -> float | None:
         """Begin a read. Returns its deadline."""
@@ -188,6 +190,7 @@ class MemberBackend(Backend):
     async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
+        await check_cursor_async(self, place)
         async for change in self._alarm.changes_for_asyncio(watcher_of(self._machine.view, first, end, place)):
             yield change
 

@@ -1,7 +1,7 @@
 """What a watcher reports: every change of a key, once and in order.
 
 A position in the sequence of changes means the same on all members. So a watcher can continue on another member, or
-after a restart.
+after a restart. A position beyond the store's version comes from other data, as before a restore, and is refused.
 """
 
 from __future__ import annotations

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import dataclasses
 from itertools import islice, pairwise
 
 import pytest
+from tests.integration.sharing.workers import until
 
 import tenure
+from tenure.coordinator.store import free_addresses
 from tenure.errors import Closed, Compacted, InvalidArgument
 from tenure.testing import Cluster
 
@@ -62,6 +66,41 @@ def test_large_writes_come_in_pages_and_old_ones_are_compacted(member, client):
     command(client, "FLUSHDB")
     with pytest.raises(Compacted):
         next(watching)
+
+
+@pytest.mark.parametrize("kind", ["member", "connected", "shared"])
+def test_a_cursor_beyond_the_stores_version_is_refused(member, client, tmp_path, kind):
+    async def first_change(after):
+        async with asyncio.timeout(20):
+            return await anext(store.aio.watch(after=after))
+
+    with contextlib.ExitStack() as stack:
+        store = {"member": member, "connected": client}.get(kind)
+        store = store or stack.enter_context(tenure.open(tmp_path / "shared", shared=True))
+        store["k"] = b"1"
+        version = store.snapshot().version
+        for beyond in (version + 1000, (version + 1000, 1)):
+            with pytest.raises(Compacted):
+                asyncio.run(first_change(beyond))
+            with pytest.raises(Compacted):
+                next(store.watch(after=beyond))
+        store["k"] = b"2"
+        assert next(store.watch(after=version)).value == asyncio.run(first_change(version)).value == b"2"
+
+
+def test_settings_and_watchers_notice_that_the_store_has_begun_again(tmp_path):
+    address = free_addresses([1])[1]
+    with tenure.connect(address) as client:
+        with tenure.open(tmp_path / "old", redis=address) as old:
+            for number in range(50):
+                old.json["app/n"] = number
+            settings = client.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))
+            watching = client.watch()
+        with tenure.open(tmp_path / "new", redis=address) as new:
+            new.json["app/n"] = -1
+            until(lambda: settings.n == -1)
+            with pytest.raises(Compacted):
+                next(watching)
 
 
 def test_a_watcher_for_asyncio_begins_at_the_newest_state(member, client):

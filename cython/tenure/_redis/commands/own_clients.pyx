@@ -251,6 +251,9 @@ cdef void changes(Call* c) noexcept nogil:
     if version < 0 or number < 0 or w.journal == NULL:
         say_error(c, b"ERR not a place in the journal")
         return
+    if <uint64_t>version > c.root.version:      # this leader has every version that the group has ever shown
+        say_error(c, b"COMPACTED this place is beyond the store's version")
+        return
     w.database = c.database
     w.version = <uint64_t>version
     w.number = <uint64_t>number

@@ -15,6 +15,7 @@ from tenure.coordinator import commands
 from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, left_of
+from tenure.coordinator.cursors import check_cursor_async, with_checked_cursor
 from tenure.coordinator.sharing.socket_backend import Attempts, SocketBackend
 from tenure.engine.outcome import Call
 from tenure.errors import Closed
@@ -159,7 +160,8 @@ class MappedBackend(SocketBackend):
         reader = self._reader() or self._fenced(None)
         if reader is None:
             return super().changes(first, end, after)
-        return self._alarm.get().changes(watcher_of(reader, first, end, after))
+        changes = self._alarm.get().changes(watcher_of(reader, first, end, after))
+        return with_checked_cursor(self, reader, after, changes)
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
 
@@ -203,6 +205,7 @@ class MappedBackend(SocketBackend):
     async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
+        await check_cursor_async(self, place)
         reader = self._reader() or await self._fenced_for_asyncio(None)
         if reader is None:
             changes = super().changes_for_asyncio(first, end, place)
