@@ -18,6 +18,7 @@ from tests.integration.sharing.workers import keepers, until
 
 import tenure
 
+# TENURE_UWSGI names another build, such as the program that embeds Python. The wheel is a module that Python imports.
 PROGRAM = Path(os.environ.get("TENURE_UWSGI") or Path(sys.executable).with_name("uwsgi"))
 
 pytestmark = [
@@ -76,13 +77,12 @@ class Server(subprocess.Popen):
     def __init__(self, folder, application, options):
         (folder / "app.py").write_text(application)
         self.log = folder / "log"
-        path = os.pathsep.join([str(Path(tenure.__file__).parent.parent), *sys.path])
         with socket.create_server(("127.0.0.1", 0)) as listener, self.log.open("w") as log:
             self.port = listener.getsockname()[1]
             super().__init__(
                 [PROGRAM, "--http-socket", f"fd://{listener.fileno()}", "--module", "app", "--need-app", *options],
                 cwd=folder,
-                env=os.environ | {"PYTHONPATH": path},
+                env=os.environ | {"PYTHONPATH": str(Path(tenure.__file__).parent.parent)},
                 pass_fds=[listener.fileno()],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -194,6 +194,13 @@ def test_the_master_itself_replaces_a_killed_keeper(serve, tmp_path):
     server = serve(APPLICATION.format(opening=SHARED.format(tmp_path / "data"), ending=ending), "--master")
     answer = server.ask("/")
     assert (answer["visit"], answer["threads"]) == (2, [])
+
+
+def test_the_keepers_log_reaches_a_worker(serve, tmp_path):
+    ending = "import logging; logging.basicConfig(level=logging.INFO, format='%(process)d: %(message)s')"
+    server = serve(APPLICATION.format(opening=SHARED.format(tmp_path / "data"), ending=ending), "--master")
+    worker = server.ask("/")["pid"]
+    until(lambda: f"{worker}: member 1 is leader" in server.log.read_text())
 
 
 def test_a_member_that_is_not_shared_warns_in_the_master(serve):

@@ -86,7 +86,7 @@ class Link:
         if not self.has_no_thread or not self.here[0]:
             return
         with self._tending:
-            if not self.has_no_thread or self.closed:
+            if self._thread.ident is not None or self.closed:  # another caller was first
                 return
             if not is_uwsgi_master():
                 self.directory.mark_attached(self.attachment is not None)
