@@ -78,7 +78,8 @@ class Page:
             return
         raise HttpRefusal(
             "This member has no admin token, so it serves this request only if it listens on a loopback address and "
-            "you reach it as localhost or by that address, without a proxy. Give it a token to use it from elsewhere.",
+            "you reach it as localhost or by that address, without a proxy. To use it from elsewhere, give it an "
+            "admin_token or an admin_token_file.",
             http_code="forbidden",
         )
 

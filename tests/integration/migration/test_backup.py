@@ -175,7 +175,7 @@ def test_without_a_token_only_an_endpoint_on_loopback_makes_backups(cluster, tmp
     with admin.serve(cluster.leader) as server:
         command = ("backup", tmp_path / "backup", "--replace", "--admin", f"127.0.0.1:{server.port}")
         run(*command, token=None)
-        server._server.server_name = "0.0.0.0"  # as with `insecure`, but without opening a port to the network
+        server._server.page._on_loopback = False  # as with `insecure`, but without opening a port to the network
         assert "admin_token_file" in run(*command, token=None, code=1)
 
 

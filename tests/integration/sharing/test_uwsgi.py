@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import sysconfig
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -77,12 +78,14 @@ class Server(subprocess.Popen):
     def __init__(self, folder, application, options):
         (folder / "app.py").write_text(application)
         self.log = folder / "log"
+        # After a reload, the wheel's uWSGI runs outside the virtual environment.
+        path = os.pathsep.join([str(Path(tenure.__file__).parent.parent), sysconfig.get_path("platlib")])
         with socket.create_server(("127.0.0.1", 0)) as listener, self.log.open("w") as log:
             self.port = listener.getsockname()[1]
             super().__init__(
                 [PROGRAM, "--http-socket", f"fd://{listener.fileno()}", "--module", "app", "--need-app", *options],
                 cwd=folder,
-                env=os.environ | {"PYTHONPATH": str(Path(tenure.__file__).parent.parent)},
+                env=os.environ | {"PYTHONPATH": path},
                 pass_fds=[listener.fileno()],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
