@@ -7,25 +7,24 @@ connections delay no request.
 
 A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
 or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
-page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. The admin page,
-at /, has routes and rules of its own: see `page.py`.
+page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. Without one,
+/v1/ and the admin page share a rule that keeps out proxies and foreign host names: see `page.py`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import hmac
-import ipaddress
 import json
 import logging
 import os
 import socket
 import threading
 import time
-import weakref
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
+from tenure._forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text
 from tenure.config import check_listen_address
@@ -52,18 +51,6 @@ TLS_FIRST_BYTE = b"\x16"
 PLAIN_ANSWER = (
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
 )
-
-listeners: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-
-
-def close_inherited_listeners() -> None:
-    """A forked child serves nothing, and must not keep a port from the process that opens the member next."""
-    for listener in listeners:
-        listener.close()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=close_inherited_listeners)
 
 
 def check_token(token: str) -> str:
@@ -123,8 +110,8 @@ class AdminServer:
             raise AddressUnavailable(
                 f"cannot listen on {address}: {error}", address=address, errno=error.errno
             ) from error
-        listeners.add(self._server.socket)
-        self._pid = os.getpid()
+        self._process = this_process()
+        self._process.close_in_children(self._server.socket)  # or a child keeps the port from the next holder
         self.host = host
         self.port: int = self._server.server_address[1]
         self._thread = threading.Thread(
@@ -134,7 +121,7 @@ class AdminServer:
 
     def close(self) -> None:
         """Stop listening. Requests in progress finish within their time limit."""
-        if os.getpid() != self._pid:
+        if not self._process.here[0]:
             return
         self._server.closing = True
         hang_up(self._server.socket)  # wakes the thread that accepts
@@ -331,6 +318,7 @@ class AdminHandler(BaseHTTPRequestHandler):
                 self._answer_page(path, body)
                 return
             self._check_origin()
+            self.server.page.check_is_local(self.headers, shows_data=path == "/v1/backup")
             self._check_token()
             answer = self._operation(method, path, body)
         except TenureError as error:
@@ -383,8 +371,6 @@ class AdminHandler(BaseHTTPRequestHandler):
     def _send_backup(self, control: MemberControl, request: Mapping[str, Any]) -> None:
         from tenure.admin.backup import send_backup  # needs compiled modules, which clients of this package do not
 
-        if self.server.token is None and not ipaddress.ip_address(self.server.server_name).is_loopback:
-            raise wire.HttpRefusal("backups over the network need an admin_token_file", http_code="forbidden")
         with control.operation() as engine:
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 

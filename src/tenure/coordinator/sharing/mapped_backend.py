@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tenure._forks import PerProcess
 from tenure._store.lease_reads import ReaderCell
 from tenure._store.reading import UNDECIDED
-from tenure.coordinator import commands, forks
+from tenure.coordinator import commands
 from tenure.coordinator.alarm import Alarm, watcher_of
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, left_of
+from tenure.coordinator.cursors import check_cursor_async, with_checked_cursor
 from tenure.coordinator.sharing.socket_backend import Attempts, SocketBackend
 from tenure.engine.outcome import Call
 from tenure.errors import Closed
@@ -38,7 +40,7 @@ class MappedBackend(SocketBackend):
     def __init__(self, directory: SharedDirectory, arguments: MemberArguments) -> None:
         self._cell = ReaderCell()
         self.lease_source = (None, self._cell)
-        self._alarm = forks.PerProcess(lambda: Alarm(self._watched))
+        self._alarm = PerProcess(lambda: Alarm(self._watched))
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments)
 
@@ -158,7 +160,8 @@ class MappedBackend(SocketBackend):
         reader = self._reader() or self._fenced(None)
         if reader is None:
             return super().changes(first, end, after)
-        return self._alarm.get().changes(watcher_of(reader, first, end, after))
+        changes = self._alarm.get().changes(watcher_of(reader, first, end, after))
+        return with_checked_cursor(self, reader, after, changes)
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
 
@@ -202,6 +205,7 @@ class MappedBackend(SocketBackend):
     async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
+        await check_cursor_async(self, place)
         reader = self._reader() or await self._fenced_for_asyncio(None)
         if reader is None:
             changes = super().changes_for_asyncio(first, end, place)
