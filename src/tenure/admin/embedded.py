@@ -12,7 +12,7 @@ from tenure.admin.report import MemberReport
 from tenure.admin.server import AdminServer
 from tenure.admin.tls import certificate_of
 from tenure.config import refuse
-from tenure.engine.addresses import dialled, listening, written
+from tenure.engine.addresses import dialled, listening, split, written
 
 if TYPE_CHECKING:
     from tenure.admin.tls import ServerCertificate
@@ -48,7 +48,10 @@ def start_endpoint(
         places=places,
         cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config),
     )
-    return AdminServer(report, host, port, control=control, token=token, certificate=certificate, insecure=insecure)
+    name, _ = split("admin", address)
+    return AdminServer(
+        report, host, port, control=control, token=token, certificate=certificate, insecure=insecure, name=name
+    )
 
 
 def start_configured_endpoint(engine: NativeEngine, coordinator: Coordinator, given: MemberArguments) -> AdminServer:

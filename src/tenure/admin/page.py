@@ -46,11 +46,19 @@ class Page:
     """
 
     def __init__(
-        self, report: MemberReport, control: MemberControl | None, *, host: str, has_token: bool, https: bool
+        self,
+        report: MemberReport,
+        control: MemberControl | None,
+        *,
+        host: str,
+        has_token: bool,
+        https: bool,
+        name: str | None = None,
     ) -> None:
         self._report = report
         self._group = GroupView(report, control, https=https)
         self._on_loopback = is_loopback(host)
+        self._name = name
         self._has_token = has_token
         self.files = {
             f"/page/{file.name}": (f"{media_type}; charset=utf-8", file.read_text("utf-8"))
@@ -74,7 +82,7 @@ class Page:
 
         An `insecure` endpoint on another address lets every client change the group, but shows no data.
         """
-        if self._has_token or (is_local_request(headers) if self._on_loopback else not shows_data):
+        if self._has_token or (is_local_request(headers, self._name) if self._on_loopback else not shows_data):
             return
         raise HttpRefusal(
             "This member has no admin token, so it serves this request only if it listens on a loopback address and "
@@ -94,10 +102,11 @@ class Page:
         return contents.switch_flag(self._report.coordinator, request, client)
 
 
-def is_local_request(headers: Message) -> bool:
+def is_local_request(headers: Message, own_name: str | None) -> bool:
     """Whether the request was addressed to loopback itself, by our own page or by a program that is not a browser.
 
-    Any name but localhost may belong to an attacker that has pointed it at 127.0.0.1 (DNS rebinding).
+    The operator has chosen `own_name`. Any other name but localhost may belong to an attacker that has pointed it at
+    127.0.0.1 (DNS rebinding).
     """
     host = headers.get("Host", "")
     try:
@@ -105,7 +114,8 @@ def is_local_request(headers: Message) -> bool:
     except ValueError:
         return False
     own_origin = headers.get("Origin") in (None, f"http://{host}", f"https://{host}")
-    return is_loopback(name) and own_origin and not any(header in headers for header in PROXY_HEADERS)
+    own_host = is_loopback(name) or (own_name is not None and name == own_name.lower())
+    return own_host and own_origin and not any(header in headers for header in PROXY_HEADERS)
 
 
 def is_loopback(host: str) -> bool:

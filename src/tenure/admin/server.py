@@ -80,6 +80,7 @@ class AdminServer:
         token: str | None = None,
         certificate: ServerCertificate | None = None,
         insecure: bool = False,
+        name: str | None = None,
     ) -> None:
         """Listen on `host` (numeric, or "localhost") and `port` (0: any).
 
@@ -91,6 +92,7 @@ class AdminServer:
             token: the bearer token for /v1/, and for keys and locks on the page; None: there is none.
             certificate: the server's certificate; with it the endpoint uses HTTPS, without it HTTP.
             insecure: listen on an address other than loopback although certificate or token are missing.
+            name: the host name that `host` was looked up from. Requests may use it in place of "localhost".
 
         Raises:
             InvalidArgument: the address is not loopback, certificate or token are missing, and `insecure` is not set;
@@ -104,7 +106,7 @@ class AdminServer:
         check_listen_address(host, insecure=insecure, lacking=lacking)
         guard = None if token is None else check_token(token).encode()
         try:
-            self._server = BoundedServer(report, control, guard, certificate, host, port)
+            self._server = BoundedServer(report, control, guard, certificate, host, port, name)
         except OSError as error:
             address = f"{host}:{port}"
             raise AddressUnavailable(
@@ -151,12 +153,15 @@ class BoundedServer(ThreadingHTTPServer):
         certificate: ServerCertificate | None,
         host: str,
         port: int,
+        name: str | None = None,
     ) -> None:
         self.report = report
         self.control = control
         self.token = token
         self.certificate = certificate
-        self.page = page.Page(report, control, host=host, has_token=token is not None, https=certificate is not None)
+        self.page = page.Page(
+            report, control, host=host, has_token=token is not None, https=certificate is not None, name=name
+        )
         self.closing = False
         self._watchdogs: dict[Any, threading.Timer] = {}
         self._silent: dict[Any, None] = {}  # have not sent a request yet, the oldest first

@@ -300,7 +300,7 @@ class ServedMember:
         from tenure.cli.exercise import Exerciser
         from tenure.cli.join import invitation_json
         from tenure.coordinator import Coordinator
-        from tenure.engine.addresses import listening
+        from tenure.engine.addresses import listening, split
 
         self.settings = settings
         self.joiner: Joiner | None = None
@@ -323,7 +323,8 @@ class ServedMember:
                 cluster=lambda: invitation_json(settings),
             )
             if settings.own.admin is not None:  # opened last, so that its reports include the other endpoints
-                host, port = listening("admin", settings.own.admin_listen or settings.own.admin)
+                address = settings.own.admin_listen or settings.own.admin
+                host, port = listening("admin", address)
                 self.admin = AdminServer(
                     report,
                     host,
@@ -332,6 +333,7 @@ class ServedMember:
                     token=settings.admin_token,
                     certificate=certificate_of(settings.config),
                     insecure=settings.config.insecure,
+                    name=split("admin", address)[0],
                 )
             if exercise is not None:
                 self.exerciser = Exerciser(self.coordinator, self.machine, exercise)

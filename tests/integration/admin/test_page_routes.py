@@ -61,6 +61,14 @@ def test_without_a_token_a_proxy_gets_no_backup_and_changes_nothing(without_toke
     assert ask(without_token, "/v1/members")[0] == 200
 
 
+def test_without_a_token_the_name_that_the_member_listens_on_is_local_too(store):
+    """Debian gives the machine's name a loopback address. The resolver reads this name as one, too."""
+    with tenure.admin.serve(store, "0X7F000001:0") as endpoint:
+        assert ask(endpoint, "/v1/members", None, {"Host": "0x7f000001:9"})[0] == 200
+        assert ask(endpoint, "/v1/members", None, {"Host": "0x7f000001:9", "Via": "1.1 proxy"})[0] == 403
+        assert ask(endpoint, "/v1/members", None, {"Host": "rebound.test"})[0] == 403
+
+
 def test_with_the_token_a_proxy_may_use_the_operations(with_token):
     assert ask(with_token, "/v1/members", None, BEARER | {"Host": "admin.test", "Via": "1.1 proxy"})[0] == 200
 
