@@ -91,9 +91,11 @@ jobs:
             python -m pip install "setuptools>=77" "setuptools-scm>=8" "cython>=3.3,<3.4" &&
             cd {package} && TENURE_ONLY=for-tests python setup.py --quiet build_ext
             --build-lib "$(python -c 'import sysconfig; print(sysconfig.get_path("platlib"))')"
+          # The tests of the generated C++ read files of a build in place, which a wheel does not come with.
           CIBW_TEST_COMMAND: >-
             tenure demo --seconds 3 --plain &&
-            python -m pytest -n auto --dist loadfile -m "not figures" --ignore {package}/tests/unit/dynamodb {package}/tests/unit
+            python -m pytest -n auto --dist loadfile -m "not figures" --ignore {package}/tests/unit/dynamodb
+            --ignore-glob "*/test_generated_cpp.py" {package}/tests/unit
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.build }}-${{ matrix.libc }}-${{ matrix.arch }}
