@@ -25,6 +25,7 @@ class Link:
         self.dialler = dialler
         self.target = target
         self.port = port
+        self.latest: tuple[socket.socket, ...] = ()  # both ends of the dialler's newest connection
         self.listener = socket.create_server(("127.0.0.1", listen_port), backlog=16)
         threading.Thread(target=self.accept, daemon=True, name=f"link {dialler}-{target}").start()
 
@@ -44,6 +45,7 @@ class Link:
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if not self.network.remember(near, far):
                 return
+            self.latest = (near, far)
             threading.Thread(target=self.carry, args=(near, far), daemon=True).start()
 
     def carry(self, near: socket.socket, far: socket.socket) -> None:
@@ -95,6 +97,13 @@ class Network:
         with self.changed:
             self.held.difference_update(pairs or set(self.held))
             self.changed.notify_all()
+
+    def drop(self, *pairs: tuple[int, int]) -> None:
+        """End the connection that `dialler` has made to `target`. What is held of it is lost."""
+        for link in self.links:
+            for one in link.latest if (link.dialler, link.target) in pairs else ():
+                with contextlib.suppress(OSError):
+                    one.shutdown(socket.SHUT_RDWR)
 
     cut = hold
     heal = let_go

@@ -30,11 +30,19 @@ cdef enum DeliverArgument:
     DELIVER_REPEATABLE = 1
     DELIVER_NUMBERED = 2        # the same, and NUMBERED
 
+cdef struct Envelope:
+    # A front end's command that carries a request which its client has numbered.
+    # A new reference to the command with that request marked as a repetition. Null without memory.
+    Blob* (*repetition)(Blob* command) noexcept nogil
+    # Whether this answer only rejects the command, and so says nothing about other copies of the request.
+    bint (*is_refusal)(Blob* answer) noexcept nogil
+
 cdef struct Delivery:
     # One command, from its caller to its outcome.
     Completion completion       # must be first: the log's callback casts it to the delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
+    const Envelope* envelope    # null: the command is the request itself
     Caller caller               # empty for a peer's command, whose answer goes to that peer
     uint64_t number             # in order of arrival
     uint64_t term               # the term for which it was last sent
@@ -107,7 +115,7 @@ cdef void forwarder_free(Forwarder* f) noexcept nogil       # after `forwarder_e
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
 # The same for commands that must keep their order, such as those of one connection.
 cdef void forwarder_submit_in_line(
-    Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line) noexcept nogil
+    Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line, const Envelope* envelope) noexcept nogil
 # Call once a pass. Sends waiting commands if a leader accepts them.
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # After apply. True: something could be handed on at once.

@@ -13,6 +13,7 @@ command on a broken connection has an unknown outcome, and is resent only if it 
 
 A repeated request has a number for `_store/deduplication.pxd`: its caller's, or one that it gets here when it
 first leaves this process, and keeps from then on, wherever it is evaluated. What is only evaluated here needs none.
+After a send of unknown outcome it is marked as a repetition, because the leader may still have the earlier copy.
 
 The store keeps answers for a day. A command is not resent after half a day of suspension or without a leader.
 
@@ -45,7 +46,7 @@ from tenure._net.transport cimport PeerStatistics, transport_send_data, transpor
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, dedup_head, dedup_join
+from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, dedup_head, dedup_join, dedup_repetition
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
@@ -177,9 +178,10 @@ cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
 cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) noexcept nogil:
     """Write the number as the request's header. Returns its size."""
     if d.seat:
-        return dedup_head(into, f.incarnation + d.seat * SPREAD, d.dedup_number, d.dedup_number)
+        return dedup_head(into, f.incarnation + d.seat * SPREAD, d.dedup_number, d.dedup_number, d.lost != 0)
     return dedup_head(
-        into, ~f.incarnation, number_in_line(d.dedup_number, d.line), number_in_line(f.oldest_numbered.dedup_number, 0))
+        into, ~f.incarnation, number_in_line(d.dedup_number, d.line), number_in_line(f.oldest_numbered.dedup_number, 0),
+        d.lost != 0)
 
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
@@ -190,8 +192,10 @@ cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
     return dedup_join(head, write_number(f, d, head), d.command)
 
 
-cdef bint is_answer(int32_t code, uint64_t index) noexcept nogil:
+cdef bint is_answer(const Delivery* d, int32_t code, uint64_t index, Blob* value) noexcept nogil:
     """Whether the outcome comes from the state machine, whose refusals are in the log."""
+    if d.envelope != NULL and value != NULL and d.envelope.is_refusal(value):
+        return False
     return code == OUTCOME_OK or (index != 0 and (code == OUTCOME_REFUSED or code == OUTCOME_SKIPPED))
 
 
@@ -199,8 +203,10 @@ cdef void delivery_end(
         Delivery* d, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
     """Gives its caller the outcome and frees the delivery. Takes over `value`."""
     cdef Forwarder* f = d.forwarder
-    if d.doubted_term and not is_answer(code, index):
+    if d.doubted_term and not is_answer(d, code, index, value):
         code = OUTCOME_UNKNOWN
+        blob_release(value)
+        value = NULL
     elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and d.peer == NO_MEMBER:
         # The store found that later commands of its line have overtaken it.
         code = ERR_NOT_LEADER
@@ -276,6 +282,19 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
     return d.flags & REPEATABLE or (d.flags & ONCE and d.lost <= MOST_LOST)
 
 
+cdef bint mark_repetition(Delivery* d) noexcept nogil:
+    """Mark a request that its caller has numbered; `write_number` marks the others. False without memory."""
+    cdef Blob* marked
+    if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's machine has its own format
+        return True
+    marked = dedup_repetition(d.command) if d.envelope == NULL else d.envelope.repetition(d.command)
+    if marked == NULL:
+        return False
+    blob_release(d.command)
+    d.command = marked
+    return True
+
+
 cdef void outcome(
         Delivery* d, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
     """Handle the outcome of a command that was sent."""
@@ -290,7 +309,7 @@ cdef void outcome(
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
-    elif code == OUTCOME_UNKNOWN and may_repeat(d) and take_back(d, False):
+    elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
         return
     elif code == OUTCOME_OK and d.flags & AWAIT_APPLY and index > f.member.raft.log.applied and not f.closing:
         if f.to_apply.push(d):
@@ -311,11 +330,12 @@ cdef void delivery_logged(
 
 
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil:
-    forwarder_submit_in_line(f, command, caller, flags, 0)
+    forwarder_submit_in_line(f, command, caller, flags, 0, NULL)
 
 
 cdef void forwarder_submit_in_line(
-        Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line) noexcept nogil:
+        Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line,
+        const Envelope* envelope) noexcept nogil:
     cdef Delivery* d = delivery_new(f, command)
     if d == NULL:
         blob_release(command)
@@ -324,6 +344,7 @@ cdef void forwarder_submit_in_line(
     d.caller = caller[0]
     d.flags = flags
     d.line = line
+    d.envelope = envelope
     admit(f, d)
 
 

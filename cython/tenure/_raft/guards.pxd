@@ -38,6 +38,7 @@ cdef enum Guard:
     GUARD_DEPOSED = 47              # S07: a deposed leader forgets what it evaluated
     GUARD_ONCE = 51                 # S11: a repeated request is carried out once (client's side)
     GUARD_WALL_CLOCK = 54           # S14: no wall clock touches the group's time
+    GUARD_FINAL = 59                # S19: a repetition says that it is one, so its answer is final (client's side)
     GUARD_WORD = 35                 # H35: a member whose log ends before what it acknowledged does not vote as if it had not
 
 

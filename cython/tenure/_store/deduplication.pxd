@@ -4,9 +4,16 @@ docs/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 Each client has a *session*, a random number, and counts its requests. What the leader answers to one that changed
 something is kept in the state, in the same batch, and a repetition gets it from there, wherever it arrives.
 
-A request that changed nothing leaves no record and is evaluated again: a repeated deletion removes a key that was created
-in between. So a client must use only the answer to its last attempt. Forwarders do (a late answer finds no slot), and so
-do clients that retry on a new connection.
+A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
+while an earlier one has no outcome. It says so, and its answer is kept even if it changed nothing: the earlier copy may
+still arrive, and a late deletion would remove a key that was created in between. So the answer to a repetition is final
+for every copy. A sender has three duties:
+
+    it marks every repetition;
+    it uses only the answer to its last copy;
+    it reports a refusal of a repetition as an unknown outcome, since a refusal is not kept.
+
+The mark is a *padded* number, which ends in a needless byte of zero. Builds that do not know the mark read the same number.
 
 The requests of one connection have an order. A retry that was evaluated again after a later request of its
 connection took effect would see that: a pipeline's LRANGE would miss the list that its DEL has removed. So such
@@ -17,21 +24,22 @@ Two processes may come to share a session, as copies of one: then both give the 
 numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second one is
 refused. To builds that do not check it this is a number like any other.
 
-    request    language u8 = 3, session u64, then numbers (codec.pxd): number, below; a request in another language
+    request    language u8 = 3, session u64, then numbers (codec.pxd): number, below (padded in a repetition);
+               a request in another language
     state      of the group's own database: key "once" and the session;
-               a hash: number u64 (highest byte first) -> answer, `below` of the same request u64
+               a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
-`below` means that the session has the outcomes of all lower numbers, so their answers are dropped. It never decreases, so
-the last stored answer shows which requests are finished, and late copies of those are refused. A session expires a day
-after its last stored answer. Clients retry for at most REPEATED_MS.
+`below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
+highest number has the highest `below`. It shows which requests are finished, and late copies of those are refused. A
+session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
 """
 
 from libc.stdint cimport UINT32_MAX, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._core.blob cimport Blob, blob_new
+from tenure._core.blob cimport Blob, blob_new, blob_retain
 from tenure._core.vec cimport Vec
-from tenure._store.codec cimport put_number
+from tenure._store.codec cimport Reader, put_number, reader_of, take_number
 
 cdef enum:
     LINE_BITS = 16
@@ -39,6 +47,7 @@ cdef enum:
     HEAD_NAME = 3               # the language (machine.pxd)
     HEAD_BYTES = 9              # language and session
     MOST_HEAD_BYTES = 29        # ... and two numbers
+    SESSION_MS = 86400000       # a session's lifetime after its last stored answer
     # The retry period after it may have been executed, by a clock that counts during a suspend.
     REPEATED_MS = 43200000
 
@@ -54,7 +63,48 @@ cdef inline uint64_t number_for_client(uint64_t number, uint64_t digest) noexcep
     return <uint64_t>1 << 61 | number << DIGEST_BITS | (digest & ((1 << DIGEST_BITS) - 1))
 
 
-cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below) noexcept nogil:
+cdef inline bint is_padded(const char* end) noexcept nogil:
+    """Whether the number that ends here is padded. Another number must precede it."""
+    return (end - 1)[0] == 0 and ((end - 2)[0] & 0x80) != 0
+
+
+cdef inline void pad(char* end) noexcept nogil:
+    """Pad the number that ends here, by writing one more byte."""
+    (end - 1)[0] |= <char>0x80
+    end[0] = 0
+
+
+cdef inline void copy_padded(char* into, const char* request, uint32_t size, uint32_t end) noexcept nogil:
+    """Copy a request, and pad its number that ends at the offset `end`. The copy is one byte longer."""
+    memcpy(into, request, end)
+    pad(into + end)
+    memcpy(into + end + 1, request + end, size - end)
+
+
+cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
+    """Where a numbered request gets the mark of a repetition. 0: it has no number, or it has the mark already."""
+    cdef Reader r
+    if size < HEAD_BYTES or request[0] != HEAD_NAME:
+        return 0
+    r = reader_of(request + HEAD_BYTES, size - HEAD_BYTES)
+    take_number(&r)
+    take_number(&r)
+    return 0 if r.bad or is_padded(r.at) else <uint32_t>(r.at - request)
+
+
+cdef inline Blob* dedup_repetition(Blob* request) noexcept nogil:
+    """A new reference to the request as it is sent again. Null without memory."""
+    cdef uint32_t end = offset_of_mark(request.bytes(), request.size)
+    cdef Blob* marked
+    if end == 0:
+        return blob_retain(request)
+    marked = blob_new(NULL, request.size + 1)
+    if marked != NULL:
+        copy_padded(marked.bytes(), request.bytes(), request.size, end)
+    return marked
+
+
+cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below, bint repeated) noexcept nogil:
     """Write the header that precedes the request, and return its size. `into` must have room for it."""
     cdef Vec[char] out
     memset(&out, 0, sizeof(out))
@@ -64,6 +114,9 @@ cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, u
     out.size = HEAD_BYTES
     put_number(&out, number)
     put_number(&out, below)
+    if repeated:
+        pad(into + out.size)
+        out.size += 1
     return <uint32_t>out.size
 
 
@@ -78,6 +131,6 @@ cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noe
     return whole
 
 
-cdef inline Blob* dedup_new(uint64_t session, uint64_t number, uint64_t below, Blob* request) noexcept nogil:
+cdef inline Blob* dedup_new(uint64_t session, uint64_t number, uint64_t below, bint repeated, Blob* request) noexcept nogil:
     cdef char head[MOST_HEAD_BYTES]
-    return dedup_join(head, dedup_head(head, session, number, below), request)
+    return dedup_join(head, dedup_head(head, session, number, below, repeated), request)

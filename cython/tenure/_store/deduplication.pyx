@@ -15,8 +15,7 @@ from tenure._store.elements cimport (
 )
 from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
 from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.store cimport Deduplication, Store, store_changed, store_undo
-from tenure._store.versions cimport versions_save
+from tenure._store.store cimport Deduplication, Store, store_atomic_write, store_changed, store_undo
 
 
 cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
@@ -24,9 +23,9 @@ cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    SESSION_MS = 86400000       # a session's lifetime after its last stored answer
     RENEWED_MS = 3600000        # the expiry is only renewed if that extends it by this much
     DROPPED = 16                # old answers dropped per write: more than are added, but bounded
+    MAX_UNCHANGED_BYTES = 4096  # a longer answer that changed nothing is not worth its place in the log
 
 
 cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
@@ -55,8 +54,12 @@ cdef bint keep_end(Store* s, Key key) noexcept nogil:
     return set_end(&s.head, OWN_DATABASE, key, end_ms)
 
 
-cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer) noexcept nogil:
-    """Store an answer in the atomic write that produced it, and drop answers that the session no longer needs."""
+cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer, bint whole) noexcept nogil:
+    """Store an answer in the atomic write that produced it, and drop answers that the session no longer needs.
+
+    Without `whole`, it only stores that there was an answer.
+    """
+    cdef size_t skipped = 0 if whole else answer.size
     cdef char order[8]
     cdef Key name, value
     cdef Element first
@@ -67,8 +70,8 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     if not answer.reserve(answer.size + sizeof(below)):
         return False
     memcpy(answer.data + answer.size, &below, sizeof(below))        # appended only while the answer is being stored
-    value.bytes = answer.data
-    value.size = <uint32_t>(answer.size + sizeof(below))
+    value.bytes = answer.data + skipped
+    value.size = <uint32_t>(answer.size - skipped + sizeof(below))
     if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
         return False
     for _ in range(DROPPED):
@@ -82,22 +85,24 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     return True
 
 
-cdef bint is_over(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether the session already has this outcome, so that this is a late copy."""
+cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcept nogil:
+    """The session's stored `below`. `highest` receives the number of the answer that has it. Both are 0 without one."""
     cdef const Item* item = session_of(s, key)
     cdef uint64_t below
     cdef Element last
     cdef Walk w
+    highest[0] = 0
     if item == NULL:
-        return False
+        return 0
     walk_last(&w, s.versions.base, item)
     walk_element(&w, &last)
     memcpy(&below, last.value.bytes + last.value.size - sizeof(below), sizeof(below))
-    return number < below
+    highest[0] = number_in(last.key)
+    return below
 
 
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether a later request of its line took effect.
+    """Whether a later request of its line has a stored answer.
 
     Their answers are all still stored, since this one has no outcome.
     """
@@ -165,11 +170,12 @@ cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
     return digest_bytes(<const char*>&o.number, sizeof(o.number), digest_bytes(o.name, sizeof(o.name), 0)) | 1
 
 
-cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer) noexcept nogil:
-    """Finish the inner request with its result."""
-    if code != EVALUATION_DONE or not store_changed(s):
+cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer, bint is_final) noexcept nogil:
+    """Finish the inner request with its result. `is_final`: keep the answer even if nothing changed."""
+    cdef bint changed = store_changed(s)
+    if code != EVALUATION_DONE or not (changed or is_final):
         return code
-    if not keep_answer(s, session_key(o), o.number, o.below, answer):
+    if not keep_answer(s, session_key(o), o.number, o.below, answer, changed or answer.size <= MAX_UNCHANGED_BYTES):
         store_undo(s, &o.before)
         answer.clear()
         return EVALUATION_NO_MEMORY
@@ -200,42 +206,47 @@ cdef int evaluate_deduplicated(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef Deduplication* o = &s.dedup
     cdef Key inside = take_head(request, size, &o.number, &o.below)
+    cdef uint64_t below, highest
     cdef int code
     if inside.size == 0:
         return EVALUATION_MALFORMED
+    o.repeated = is_padded(inside.bytes)
     memcpy(o.name, b"once", 4)
     memcpy(o.name + 4, request + 1, 8)
     if take_kept(s, session_key(o), o.number, answer):
-        return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY
-    if is_over(s, session_key(o), o.number) or was_overtaken(s, session_key(o), o.number) or (
-            is_of_another(s, session_key(o), o.number)):
+        return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY     # the answer is not kept, or does not fit
+    below = finished_below(s, session_key(o), &highest)
+    if o.number < below or was_overtaken(s, session_key(o), o.number) or is_of_another(s, session_key(o), o.number):
         return EVALUATION_MALFORMED             # the forwarder that sent it twice reports an unknown outcome
-    versions_save(s.versions, &o.before)
+    # Copies arrive in any order. An answer may go only once the highest number's `below` refuses its late copies.
+    o.below = max(o.below, below) if o.number > highest else below
+    store_atomic_write(s, wall_ms, &o.before)       # a request that is rejected at once begins none itself
     code = evaluate_in(s, ticket, inside.bytes, inside.size, wall_ms, answer)
     if code == EVALUATION_PAUSED:
         o.paused_language = s.paused_language
     elif code == EVALUATION_BLOCKED and not blocked_identify(&s.head.blocked, ticket, id_of(o)):
         blocked_forget(&s.head.blocked, ticket)
         return EVALUATION_NO_MEMORY
-    return end_request(s, o, code, answer)
+    return end_request(s, o, code, answer, o.repeated)
 
 
 cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
-    """It changes nothing, so no answer is stored."""
+    """No answer can be looked up or stored now, so a repetition waits. "Busy" could deny what an earlier copy does."""
     cdef uint64_t number, below
     cdef Key inside = take_head(request, size, &number, &below)
-    return inside.size != 0 and while_paused_in(s, inside.bytes, inside.size, answer)
+    return inside.size != 0 and not is_padded(inside.bytes) and while_paused_in(s, inside.bytes, inside.size, answer)
 
 
 cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     s.paused_language = s.dedup.paused_language
-    return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer)
+    # An aborted request has no answer yet: the evaluator may begin it again.
+    return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer, s.dedup.repeated and not give_up)
 
 
 def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
     """Encode a deduplicated request: number `number` of a session that has all outcomes below `below`."""
     cdef char head[MOST_HEAD_BYTES]
-    cdef uint32_t size = dedup_head(head, session, number, below)
+    cdef uint32_t size = dedup_head(head, session, number, below, False)
     return head[:size] + request
 
 

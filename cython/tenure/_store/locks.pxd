@@ -3,11 +3,20 @@
     request    language u8 = 4, then numbers and strings (codec.pxd): what is asked (LockRequest), name, holder,
                for how many milliseconds it is held, how many milliseconds to wait for it
     answer     the token, 0 = it is not held
-    state      of the group's own database: key "lock" and the name; its value: token u64, holder; it ends with the lock
+    state      of the group's own database: key "lock" and the name; its value: token u64, holder; it ends with the lock.
+               Key "took" and the holder u64; its value: the token u64 that a repetition got; it ends after a day
 
 A *holder* is a random number drawn for each attempt to take a lock. A *token* is the version that took the lock, so
 tokens only increase. A service that remembers the highest token can reject a holder that does not know yet that it has
 lost the lock. Blocked requests are served in order of arrival. A release also cancels the same holder's blocked requests.
+
+A client's lock requests have no number, because the holder identifies them. A client that repeats LOCK_TAKE pads its last
+number (deduplication.pxd). The answer is then kept, and is final for that holder: a late copy takes nothing. Late copies
+of the other kinds can only renew or release a lock that the same holder still has.
+
+A member *withdraws* a LOCK_TAKE whose connection has ended, by the same request with the kind LOCK_GIVE_BACK and the last
+number padded. Earlier releases do not pad it, but a client's own release has no time to wait. A withdrawal is ignored once
+a repetition was answered, since the client has come back on another connection and relies on that answer.
 """
 
 cdef enum LockRequest:

@@ -7,16 +7,19 @@ from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVAL
 from tenure._core.vec cimport Vec
 from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_withdraw
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
-from tenure._store.effects cimport drop_key, put_string, set_end
+from tenure._store.deduplication cimport SESSION_MS, is_padded
+from tenure._store.effects cimport drop_key, key_find, put_string, set_end
 from tenure._store.elements cimport value_bytes
 from tenure._store.machine cimport LANGUAGE_LOCK, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 from tenure._store.reading cimport key_of
-from tenure._store.store cimport Store, store_key, store_atomic_write
+from tenure._store.store cimport Store, store_key, store_atomic_write, store_undo
+from tenure._store.versions cimport Savepoint
 
 cdef enum:
     MOST_NAME = 1024
     LONGEST_MS = 0x10000000000000
+    ANSWER_KEY_BYTES = 12
 
 cdef const char* PREFIX = b"lock"
 
@@ -61,6 +64,32 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, uint64_t* tok
     return put_string(&s.head, OWN_DATABASE, key, end_ms, value)
 
 
+cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
+    cdef Key key
+    memcpy(into, b"took", 4)
+    memcpy(into + 4, &holder, sizeof(holder))
+    key.bytes = into
+    key.size = ANSWER_KEY_BYTES
+    return key
+
+
+cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token) noexcept nogil:
+    """Whether a repetition of this holder's LOCK_TAKE was answered, and with which token."""
+    cdef char name[ANSWER_KEY_BYTES]
+    cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, answer_key(holder, name))
+    if item != NULL:
+        memcpy(token, value_bytes(s.versions.base, item).bytes, sizeof(token[0]))
+    return item != NULL
+
+
+cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token) noexcept nogil:
+    cdef char name[ANSWER_KEY_BYTES]
+    cdef Key value
+    value.bytes = <const char*>&token
+    value.size = sizeof(token)
+    return put_string(&s.head, OWN_DATABASE, answer_key(holder, name), s.head.now_ms + SESSION_MS, value)
+
+
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef char name[MOST_NAME + 4]
@@ -71,7 +100,8 @@ cdef int evaluate_lock(
     cdef Reader r
     cdef Key key
     cdef int code = EVALUATION_DONE
-    cdef bint room
+    cdef bint room, padded, is_withdrawal, is_repetition
+    cdef Savepoint before
     r.at = request + 1
     r.end = request + size
     r.bad = False
@@ -88,7 +118,13 @@ cdef int evaluate_lock(
     memcpy(name + 4, key.bytes, key.size)
     key.bytes = name
     key.size += 4
-    store_atomic_write(s, wall_ms, NULL)
+    padded = is_padded(r.end)
+    is_repetition = kind == LOCK_TAKE and padded
+    is_withdrawal = kind == LOCK_GIVE_BACK and (padded or patience_ms != 0)
+    store_atomic_write(s, wall_ms, &before if is_repetition else NULL)
+    if (kind == LOCK_TAKE or is_withdrawal) and find_answer(s, holder, &token):
+        put_number(answer, 0 if is_withdrawal else token)
+        return EVALUATION_DONE
     end_ms = s.head.now_ms + <int64_t>ttl_ms
     item = store_key(s, OWN_DATABASE, key, &room)
     memset(&held, 0, sizeof(held))
@@ -105,6 +141,9 @@ cdef int evaluate_lock(
         room = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
         code = wait_for(s, ticket, key, holder, patience_ms)
+    if is_repetition and code == EVALUATION_DONE and not (room and keep_answer(s, holder, token)):
+        store_undo(s, &before)
+        return EVALUATION_NO_MEMORY
     if code == EVALUATION_DONE:
         put_number(answer, token)
     return code if room else EVALUATION_NO_MEMORY

@@ -35,6 +35,7 @@ cdef struct Deduplication:
     uint64_t below
     Savepoint before
     uint8_t paused_language     # of the request inside
+    uint8_t repeated            # it is marked as a repetition
 
 cdef struct Store:
     Space* space

@@ -91,10 +91,10 @@ class Claim:
         Raises:
             Timeout: another client has it.
         """
-        self.holder = secrets.randbits(64)
         self._process = this_process()
         deadline = deadline_of(timeout)
         while True:
+            self.holder = secrets.randbits(64)  # for each request, since the leader may keep a holder's answer
             asked = now_s()
             left = left_of(deadline)
             if left is None:

@@ -31,6 +31,7 @@ from tenure.coordinator.connection import Connection
 from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.forks import PerProcess
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
+from tenure.coordinator.repetitions import as_repetition
 from tenure.coordinator.sessions import REPEATED_S, Session
 from tenure.coordinator.signals import is_from_signal_handler
 from tenure.engine.addresses import dialled
@@ -281,6 +282,8 @@ class Remote(CommandReads):
                 except NotDoneError as elsewhere:
                     error = elsewhere.__cause__
                 except OutcomeUnknown as lost:
+                    if not unknown and kind is not Kind.READ:
+                        words = [words[0], as_repetition(words[1])]
                     error, unknown = lost.__cause__, kind is not Kind.READ
                     if kind is Kind.WRITE:
                         deadline = min(deadline, begun + REPEATED_S)

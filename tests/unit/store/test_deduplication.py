@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 
 import pytest
 
-from tenure._redis.codec import decode
+from tenure._redis.codec import ReplyError, decode
 from tenure._redis.codec import encode as command
 from tenure._store.deduplication import encode, encode_for_client, in_line
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import HostByHand
+from tenure.coordinator.repetitions import as_repetition
 
 INCREMENT = command((b"INCR", b"n"))
 
@@ -22,6 +24,9 @@ class Group:
 
     def ask(self, session: int, number: int, below: int, request: bytes = INCREMENT) -> object:
         return decode(self.host.propose(encode(session, number, below, request)))
+
+    def repeat(self, session: int, number: int, below: int, request: bytes) -> object:
+        return decode(self.host.propose(as_repetition(encode(session, number, below, request))))
 
 
 @pytest.fixture
@@ -105,6 +110,47 @@ def test_any_order_of_copies_counts_each_request_once(group):
                 waiting.discard(number)  # else the answer is lost
     assert sorted(answers.values()) == list(range(1, 501))
     assert group.machine.get(b"n") == b"500"
+
+
+def test_the_answer_to_a_repetition_is_final_although_it_changed_nothing(group):
+    delete = command((b"DEL", b"n"))
+    assert group.ask(1, 1, 1, delete) == 0
+    assert group.machine.version == 0  # a first copy leaves no record
+    assert group.repeat(1, 1, 1, delete) == 0
+    group.host.lead()
+    assert group.ask(2, 1, 1) == 1
+    assert group.ask(1, 1, 1, delete) == group.repeat(1, 1, 1, delete) == 0
+    assert group.machine.get(b"n") == b"1"
+
+
+def test_a_long_answer_that_changed_nothing_is_final_but_not_stored(group):
+    value, claim = b"x" * 100_000, command((b"SET", b"k", b"late", b"NX", b"GET"))
+    group.host.propose(command((b"SET", b"k", value)))
+    assert group.repeat(1, 1, 1, claim) == value
+    group.host.propose(command((b"DEL", b"k")))
+    with pytest.raises(ValueError, match="evaluating"):
+        group.ask(1, 1, 1, claim)
+    assert group.machine.get(b"k") is None
+
+
+@pytest.mark.parametrize("order", [(3, 2), (2, 3)])
+def test_a_late_copy_is_refused_whichever_request_reported_its_outcome(group, order):
+    """A forwarder sends request 2 again after it has the outcome of 1. Request 3 left before that."""
+    below = {2: 2, 3: 1}
+    assert group.ask(1, 1, 1) == 1
+    for number in order:
+        group.ask(1, number, below[number])
+    with contextlib.suppress(ValueError):
+        assert group.ask(1, 1, 1) == 1
+    assert group.machine.get(b"n") == b"3"
+
+
+def test_the_answer_to_an_unknown_command_is_kept_in_an_atomic_write_of_its_own(group):
+    """The command begins none. That of the request before is in the log already, and must not be continued."""
+    assert group.ask(1, 1, 1) == 1
+    with pytest.raises(ReplyError, match="unknown command"):
+        group.repeat(1, 2, 2, command((b"NOTHING",)))
+    assert group.machine.version == 2
 
 
 def test_little_is_kept(group):

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from tenure._store import transaction
 from tenure._store.deduplication import encode as once
 from tenure._store.locks import GIVE_BACK, KEEP, TAKE, decode, encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import HostByHand
+from tenure.coordinator.repetitions import as_repetition
 
 FIRST_MS = 1_700_000_000_000
 
@@ -59,6 +61,20 @@ def test_a_request_that_is_repeated_gets_the_answer_of_the_first_time(group):
     assert group.ask(GIVE_BACK, 1) == token
     assert decode(group.host.propose(first, FIRST_MS)) == token
     assert group.ask(TAKE, 2) > token
+
+
+def test_the_withdrawal_of_an_earlier_release_leaves_a_lock_that_a_repetition_got(group):
+    """Such a member sends the request back with another kind, and so with its time to wait."""
+    token = decode(group.host.propose(as_repetition(encode(TAKE, b"nightly", 1, 1000, 500)), FIRST_MS))
+    group.host.propose(encode(GIVE_BACK, b"nightly", 1, 1000, 500), FIRST_MS)
+    assert group.ask(TAKE, 2) == 0
+    assert group.ask(GIVE_BACK, 1) == token
+
+
+def test_the_answer_to_a_repetition_is_forgotten_after_a_day(group):
+    group.host.propose(as_repetition(encode(TAKE, b"nightly", 1, 1000)), FIRST_MS)
+    group.host.propose(transaction.encode(0, 0, {}, [], {}), FIRST_MS + 86_400_000)  # it removes expired keys
+    assert group.machine.count(16) == 0
 
 
 def test_what_is_no_request_changes_nothing(group):

@@ -13,7 +13,7 @@ from tenure._dev.proof.evaluator cimport (
 )
 from tenure._dev.proof.monitor cimport violate
 from tenure._dev.proof.operations cimport operation_answer
-from tenure._dev.proof.raft.guards cimport GUARD_ONCE, guard_on
+from tenure._dev.proof.raft.guards cimport GUARD_FINAL, GUARD_ONCE, guard_on
 from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, OK
 from tenure._dev.proof.stage cimport (
     OUTCOME_OK, OUTCOME_UNKNOWN, Member as Stage, stage_answer, stage_forget, stage_heard, stage_set, stage_settle,
@@ -239,10 +239,11 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
     cdef const Row* row = &w.history.data[operation - 1]
     cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
     cdef Blob* request = atomic_write_of(row)
+    cdef bint repeated = attempt > 1 and guard_on(w.guards_off, GUARD_FINAL)
     cdef Blob* whole
     cdef Caller caller
     if request != NULL and row.kind != OP_GET and w.profile.sessions and guard_on(w.guards_off, GUARD_ONCE):
-        whole = dedup_new(<uint64_t>row.client + 1, <uint64_t>operation, <uint64_t>operation, request)
+        whole = dedup_new(<uint64_t>row.client + 1, <uint64_t>operation, <uint64_t>operation, repeated, request)
         blob_release(request)
         request = whole
     if a == NULL or request == NULL:

@@ -1,8 +1,12 @@
-"""Releases a lock that was granted to a `tenure.connect` client after it left. Loop thread only, unless noted."""
+"""What a member does for a `tenure.connect` client: it repeats its requests, and releases a lock that was granted after it
+left. Loop thread only, unless noted.
+"""
 
 from tenure._core.blob cimport Blob
-from tenure._host.forwarder cimport Forwarder
+from tenure._host.forwarder cimport Envelope, Forwarder
 
+# How the forwarder repeats TENURE.CALL.
+cdef const Envelope* call_envelope() noexcept nogil
 # Builds the request that releases the lock which `request` waits for; null if there is none, or no memory. Any thread.
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil
 # Sends the withdrawal to the leader. Takes over the reference.

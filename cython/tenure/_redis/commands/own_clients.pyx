@@ -20,7 +20,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.blob cimport blob_new
+from tenure._core.blob cimport blob_new, blob_retain
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
 from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
@@ -32,7 +32,8 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
-from tenure._store.codec cimport Reader, take_bytes, take_number
+from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.deduplication cimport copy_padded, is_padded, offset_of_mark
 from tenure._store.effects cimport end_of, key_find
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
@@ -345,6 +346,46 @@ cdef void take(Call* c) noexcept nogil:
         ask(c, c.ticket)
 
 
+# --------------------------------------------------------------------------------------------------------- repetitions
+
+cdef Blob* call_repetition(Blob* command) noexcept nogil:
+    cdef Reader r = reader_of(command.bytes() + 2, command.size - 2)
+    cdef Key request
+    cdef Vec[char] out
+    cdef Blob* marked
+    cdef uint32_t end
+    take_number(&r)                         # the database
+    if take_number(&r) != 2 or not is_word(take_bytes(&r), b"tenure.call"):
+        return blob_retain(command)
+    memset(&out, 0, sizeof(out))
+    out.size = <size_t>(r.at - command.bytes())
+    request = take_bytes(&r)
+    end = offset_of_mark(request.bytes, request.size)
+    if end == 0:
+        return blob_retain(command)
+    marked = blob_new(NULL, <uint32_t>(out.size + number_bytes(request.size + 1) + request.size + 1))
+    if marked != NULL:
+        out.data = marked.bytes()
+        memcpy(out.data, command.bytes(), out.size)
+        put_number(&out, request.size + 1)
+        copy_padded(out.data + out.size, request.bytes, request.size, end)
+    return marked
+
+
+cdef bint is_error_reply(Blob* answer) noexcept nogil:
+    """The request's own answer is always a string, even if that contains an error."""
+    return answer.size != 0 and answer.bytes()[0] == c"-"
+
+
+cdef Envelope envelope
+envelope.repetition = call_repetition
+envelope.is_refusal = is_error_reply
+
+
+cdef const Envelope* call_envelope() noexcept nogil:
+    return &envelope
+
+
 # ------------------------------------------------------------------------------------------- clients that have gone
 
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
@@ -359,9 +400,14 @@ cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
         return NULL
     command = take_bytes(&r)
     asked = take_bytes(&r)
-    if r.bad or not is_word(command, b"tenure.take") or asked.size < 2 or asked.bytes[0] != LANGUAGE_LOCK:
+    if r.bad or not is_word(command, b"tenure.take") or asked.size < 4 or asked.bytes[0] != LANGUAGE_LOCK:
         return NULL
-    withdrawal = blob_new(asked.bytes, asked.size)
+    if is_padded(asked.bytes + asked.size):
+        withdrawal = blob_new(asked.bytes, asked.size)
+    else:
+        withdrawal = blob_new(NULL, asked.size + 1)
+        if withdrawal != NULL:
+            copy_padded(withdrawal.bytes(), asked.bytes, asked.size, asked.size)
     if withdrawal != NULL:
         withdrawal.bytes()[1] = LOCK_GIVE_BACK
     return withdrawal

@@ -17,11 +17,11 @@ from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._host.forwarder cimport forwarder_tick
-from tenure._redis.commands.own_clients cimport withdraw
+from tenure._redis.commands.own_clients cimport call_envelope, withdraw
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_now_ns
-from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, forwarder_submit_in_line
+from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, Envelope, forwarder_submit_in_line
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
 )
@@ -230,8 +230,11 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
     cdef Caller caller
     cdef Blob* command = op.payload
     cdef uint32_t flags = REPEATABLE if op.blocks else ONCE
+    cdef const Envelope* envelope = NULL
     op.payload = NULL
-    if not op.command.flags & FLAG_DEDUPLICATED:
+    if op.command.flags & FLAG_DEDUPLICATED:
+        envelope = call_envelope()
+    else:
         flags |= NUMBERED
     if not op.blocks and op.held_bytes >= MOST_KEPT:
         flags = 0
@@ -243,7 +246,7 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
     f.gauges.writes.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     if f.member.raft.role != LEADER:
         f.gauges.forwarded.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-    forwarder_submit_in_line(f.forwarder, command, &caller, flags, <uint64_t>op.seat * f.sides_count + op.side.number)
+    forwarder_submit_in_line(f.forwarder, command, &caller, flags, <uint64_t>op.seat * f.sides_count + op.side.number, envelope)
 
 
 # ------------------------------------------------------------------------------------------------------------- reads

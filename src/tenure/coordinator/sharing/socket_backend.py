@@ -19,6 +19,7 @@ from tenure.coordinator.clock import now_s
 from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import outcome
 from tenure.coordinator.encoding import encode, locks
+from tenure.coordinator.repetitions import as_repetition
 from tenure.coordinator.sessions import REPEATED_S
 from tenure.coordinator.sharing.channels import NOT_SENT
 from tenure.coordinator.sharing.link import POLL_S, links_of_process
@@ -215,7 +216,7 @@ class Attempts:
             reply = (
                 NOT_SENT
                 if attachment is None
-                else attachment.ask(kind, request, self.deadline, self._backend.is_closed)
+                else attachment.ask(kind, self._request, self.deadline, self._backend.is_closed)
             )
             code, index, term, answer = reply
             if code == OK:
@@ -232,7 +233,7 @@ class Attempts:
             reply = (
                 NOT_SENT
                 if attachment is None
-                else await attachment.ask_for_asyncio(kind, request, self.deadline, self._backend.is_closed)
+                else await attachment.ask_for_asyncio(kind, self._request, self.deadline, self._backend.is_closed)
             )
             code, index, term, answer = reply
             if code == OK:
@@ -241,8 +242,9 @@ class Attempts:
 
     def failed(self, code: int, answer: bytes = b"") -> float:
         """Return how long to wait before the next attempt, or raise the call's error."""
-        if code == Code.UNKNOWN and self._call is Call.WRITE:
+        if code == Code.UNKNOWN and self._call is Call.WRITE and not self._in_doubt:
             self._in_doubt = True
+            self._request = as_repetition(self._request)
             if not locks.kind_of(self._request):
                 self.deadline = min(self.deadline, self._begun + REPEATED_S)
         now = now_s()

@@ -1,0 +1,125 @@
+"""S19: once `tenure.connect` has sent a request twice, the answer that its caller got holds for every copy."""
+
+from __future__ import annotations
+
+import functools
+import time
+
+import pytest
+from tests.faults.relay import Relay
+
+import tenure
+from tenure.errors import Conflict, InvalidArgument, Timeout
+
+pytestmark = pytest.mark.timeout(120)
+
+
+@pytest.fixture
+def member(tmp_path):
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as store:
+        yield store
+
+
+@pytest.fixture
+def relay(member):
+    with Relay(int(member.engine.redis_address.rpartition(":")[2])) as made:
+        yield made
+
+
+@pytest.fixture
+def client(relay):
+    with tenure.connect(relay.address, timeout=60) as connected:
+        yield connected
+
+
+def put(store, value):
+    if value is None:
+        store.delete("k")
+    else:
+        store["k"] = value
+
+
+def increment_in_vain(client):
+    with pytest.raises(InvalidArgument, match="not a number"):
+        client.increment("k")
+
+
+@pytest.mark.parametrize(
+    ("before", "call", "after"),
+    [
+        pytest.param(None, lambda client: client.delete("k"), b"new", id="nothing to delete"),
+        pytest.param(b"old", lambda client: client.set_if_absent("k", b"late"), None, id="key exists"),
+        pytest.param(b"old", lambda client: client.compare_and_set("k", b"new", b"late"), b"new", id="other value"),
+        pytest.param(b"text", increment_in_vain, b"1", id="error"),
+    ],
+)
+def test_a_write_that_changed_nothing_never_takes_effect(member, relay, client, before, call, after):
+    put(member, before)
+    relay.keep_next(2)
+    assert not call(client)
+    put(member, after)
+    for _ in range(2):
+        relay.deliver(relay.kept.get_nowait())
+        assert member.get("k") == after
+
+
+def test_a_transaction_that_conflicted_never_commits(member, relay, client):
+    def conflict_and_keep():
+        member["k"] = b"for a moment"
+        return relay.kept.empty()
+
+    def commit():
+        with client.transaction() as transaction:
+            assert "k" not in transaction
+            transaction["result"] = b"late"
+
+    relay.keeps = conflict_and_keep
+    with pytest.raises(Conflict):
+        commit()
+    del member["k"]
+    relay.deliver(relay.kept.get_nowait())
+    assert "result" not in member
+
+
+def test_a_first_copy_that_changes_nothing_needs_no_entry(member, client):
+    with member.lock("job", ttl=1000):
+        before = member.state_hash
+        assert client.delete("k") == 0
+        with pytest.raises(Timeout), client.lock("job", timeout=0):
+            pass
+        assert member.state_hash == before
+
+
+def test_a_lock_that_was_denied_is_not_taken_later(member, relay, client):
+    with member.lock("job", ttl=1000):
+        relay.keep_next()
+        with pytest.raises(Timeout), client.lock("job", ttl=1000, timeout=0):
+            pass
+    relay.deliver(relay.kept.get_nowait())
+    with member.lock("job", timeout=0):
+        pass
+
+
+def test_a_lock_that_was_released_is_not_taken_again(member, relay, client):
+    relay.keep_next()
+    with client.lock("job", ttl=1000):
+        pass
+    relay.deliver(relay.kept.get_nowait())
+    with member.lock("job", timeout=0):
+        pass
+
+
+def test_a_client_that_lost_its_lock_at_once_does_not_get_the_kept_answer_again(member, relay, client):
+    """Its repetition is granted so late that it must renew the lock, and by then another client has had it."""
+    ttl, between = 0.5, []
+
+    def decisions():
+        yield True
+        time.sleep(ttl)
+        yield False
+        with member.lock("job") as other:  # this waits until the client's lock has expired
+            between.append(other.token)
+
+    relay.keeps = functools.partial(next, decisions(), False)
+    with client.lock("job", ttl=ttl) as lock:
+        assert lock.token > between[0]

@@ -1,0 +1,142 @@
+"""S19: a follower loses its connection to the leader and sends a request again. One answer holds for both copies."""
+
+from __future__ import annotations
+
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tenure._host.python.host_core import DELIVER
+from tenure._redis.codec import encode as command
+from tenure._store import deduplication, locks, transaction
+from tenure.coordinator.repetitions import as_repetition
+
+from .cluster import cluster, wait_until
+from .wire import Error, Status, Wire, encode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.faults.proxy import Network
+
+    from .cluster import Member
+
+OWN_DATABASE = 16
+REPEATABLE, NUMBERED = 1, 2  # arguments of DELIVER
+DELETE = deduplication.encode_for_client(7, 1, 1, command((b"DEL", b"k")))
+INCREMENT = deduplication.encode_for_client(7, 1, 1, command((b"INCR", b"n")))
+
+
+class Pair:
+    """The leader and a follower, with a client at each."""
+
+    def __init__(self, network: Network, leader: Member, follower: Member, direct: Wire, forwarded: Wire) -> None:
+        self.network, self.leader, self.follower = network, leader, follower
+        self.direct, self.forwarded = direct, forwarded
+        self.requests, self.answers = (follower.id, leader.id), (leader.id, follower.id)
+
+    def sent(self) -> int:
+        return int(self.follower.core.gauges()["forwarded"])
+
+    @contextlib.contextmanager
+    def first_copy_lost(self, count: int = 1) -> Iterator[None]:
+        """The `count` requests that the follower forwards in this block reach the leader only as repetitions."""
+        before = self.sent()
+        self.network.hold(self.requests)
+        yield
+        wait_until(lambda: self.sent() >= before + count)
+        self.network.drop(self.requests)
+        self.network.let_go()
+
+
+@pytest.fixture
+def pair(tmp_path: Path, network: Network) -> Iterator[Pair]:
+    with cluster(tmp_path, 3, network=network, redis_time_limit_ns=30_000_000_000) as made:
+        leader, follower = made.elect_now(), made.follower()
+        with Wire(leader.port) as direct, Wire(follower.port) as forwarded:
+            assert forwarded.call("SET", "a", 1) == Status(b"OK")
+            yield Pair(network, leader, follower, direct, forwarded)
+
+
+def test_a_blocked_copy_takes_nothing_after_its_repetition_has_failed(pair: Pair) -> None:
+    pair.forwarded.send(encode("BLPOP", "q", 0))
+    wait_until(lambda: pair.leader.core.gauges()["waiting"] == 1)
+    assert pair.direct.call("SET", "q", "no list") == Status(b"OK")
+    pair.network.drop(pair.requests)
+    assert pair.forwarded.reply().startswith(b"WRONGTYPE")
+    assert pair.direct.run("DEL q; RPUSH q job; LRANGE q 0 -1") == [1, 1, [b"job"]]
+
+
+def test_a_member_marks_the_request_of_a_connected_client(pair: Pair) -> None:
+    with pair.first_copy_lost():
+        pair.forwarded.send(encode("TENURE.CALL", DELETE))
+    assert pair.forwarded.reply() == b":0\r\n"
+    assert pair.direct.call("SET", "k", "new") == Status(b"OK")
+    assert pair.direct.call("TENURE.CALL", DELETE) == b":0\r\n"
+
+
+def test_a_member_marks_the_request_of_an_attached_process(pair: Pair) -> None:
+    with ThreadPoolExecutor(1) as pool, pair.first_copy_lost():
+        deleted = pool.submit(pair.follower.core.call, DELIVER, DELETE, REPEATABLE, -1)
+    assert deleted.result()[-1] == b":0\r\n"
+    assert pair.direct.call("SET", "k", "new") == Status(b"OK")
+    assert pair.direct.call("TENURE.CALL", DELETE) == b":0\r\n"
+
+
+def test_the_conflict_of_a_repeated_transaction_is_kept(pair: Pair) -> None:
+    """DynamoDB's writes travel like this."""
+    request = transaction.encode(0, 0, {b"a": False}, [], {b"b": (b"1", 0)})
+    sessions = pair.leader.machine.count(OWN_DATABASE)
+    assert transaction.decode(pair.follower.core.call(DELIVER, request, NUMBERED, -1)[-1])[0] == transaction.CHANGED
+    assert pair.leader.machine.count(OWN_DATABASE) == sessions
+    with ThreadPoolExecutor(1) as pool:
+        with pair.first_copy_lost():
+            committed = pool.submit(pair.follower.core.call, DELIVER, request, NUMBERED, -1)
+        assert transaction.decode(committed.result()[-1])[0] == transaction.CHANGED
+    assert pair.leader.machine.count(OWN_DATABASE) == sessions + 1
+
+
+@pytest.mark.parametrize("words", [("INCR", "n"), ("TENURE.CALL", INCREMENT)], ids=["redis", "connect"])
+def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tuple[str, str | bytes]) -> None:
+    pytest.importorskip("lupa")
+    pair.network.hold(pair.answers)
+    pair.forwarded.send(encode(*words))
+    wait_until(lambda: pair.leader.machine.get(b"n") == b"1")
+    with Wire(pair.leader.port) as script, Wire(pair.follower.port) as behind:
+        script.send(encode("EVAL", "while true do end", 0))
+        wait_until(lambda: isinstance(pair.direct.call("SET", "a", 2), Error))
+        before = pair.sent()
+        pair.network.drop(pair.requests, pair.answers)
+        pair.network.let_go()
+        wait_until(lambda: pair.sent() > before)
+        behind.call("SCRIPT", "KILL")  # it reaches the leader after the repetition
+        assert isinstance(script.reply(), Error)
+    told = pair.forwarded.reply()
+    assert told in (1, b":1\r\n") or (words[0] == "TENURE.CALL" and told.startswith(b"UNKNOWN"))
+    assert pair.direct.call("GET", "n") == b"1"
+
+
+def test_a_repeated_script_that_is_begun_again_gives_its_own_answer(pair: Pair) -> None:
+    """The leader aborts a long script that follows another write in the same entry. That abort is no answer."""
+    pytest.importorskip("lupa")
+    with pair.first_copy_lost(2):
+        pair.forwarded.send(encode("INCR", "n") + encode("EVAL", "for i = 1, 3000000 do end return 7", 0))
+    assert [pair.forwarded.reply(), pair.forwarded.reply()] == [1, 7]
+
+
+def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair) -> None:
+    """A member releases a lock that was granted over a connection that has ended. But this client has come back."""
+    take = locks.encode(locks.TAKE, b"job", 5, 1_000_000)
+    assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
+    before, clients = pair.sent(), pair.follower.counts()["clients"]
+    pair.network.hold(pair.answers)
+    with Wire(pair.follower.port) as late:
+        late.send(encode("TENURE.TAKE", take))
+        wait_until(lambda: pair.sent() > before)
+    wait_until(lambda: pair.follower.counts()["clients"] == clients)
+    pair.network.let_go()
+    wait_until(lambda: pair.sent() > before + 1)  # the release
+    assert not locks.decode(pair.forwarded.call("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 6, 1000)))

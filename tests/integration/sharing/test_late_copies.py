@@ -1,0 +1,44 @@
+"""S19: once an attached process has sent a request twice, the answer that its caller got holds for every copy."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tenure.coordinator.sharing.channels import REPLY, AsyncChannel, Channel
+
+pytestmark = pytest.mark.timeout(120)
+
+
+def delete_in_a_thread(store, attachment, connection):
+    attachment._idle.append(Channel(connection))
+    return store.delete("k")
+
+
+def delete_in_a_task(store, attachment, connection):
+    async def delete():
+        attachment._by_loop[asyncio.get_running_loop()] = AsyncChannel(connection)
+        return await store.aio.delete("k")
+
+    return asyncio.run(delete())
+
+
+@pytest.mark.parametrize("delete", [delete_in_a_thread, delete_in_a_task])
+def test_a_write_that_changed_nothing_never_takes_effect(holder, store, delete):
+    """The first copy goes to the test, which hangs up and passes it on later."""
+    attachment = store._backend.attachment(None)
+    near, far = socket.socketpair()
+    with near, ThreadPoolExecutor(1) as pool:
+        with far:
+            deleted = pool.submit(delete, store, attachment, near)
+            first_copy = far.recv(1 << 16)
+        assert deleted.result() == 0
+    holder.do("store['k'] = b'new'")
+    with attachment._connect() as connection:
+        connection.settimeout(60)
+        connection.sendall(first_copy)
+        assert len(connection.recv(1 << 16)) >= REPLY.size
+    assert store.get("k") == b"new"
