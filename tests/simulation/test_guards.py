@@ -172,6 +172,10 @@ def test_s14_a_wall_clock_moves_the_time() -> None:
     guard_is_needed("S14")
 
 
+def test_s19_a_late_copy_takes_effect_after_its_repetition_changed_nothing() -> None:
+    guard_is_needed("S19")
+
+
 @pytest.mark.parametrize("seed", range(1, 41))
 def test_groups_are_founded_and_lost_members_replaced(seed: int) -> None:
     report = Simulation(seed, PROFILES["founding"]).run(operations=3_000)
@@ -199,7 +203,7 @@ def test_the_monitor_sees_and_does_not_steer() -> None:
 
 
 def test_every_hazard_has_a_row() -> None:
-    assert names() == [f"H{number:02}" for number in range(1, 36)] + [f"S{number:02}" for number in range(1, 19)]
+    assert names() == [f"H{number:02}" for number in range(1, 36)] + [f"S{number:02}" for number in range(1, 20)]
 
 
 def test_what_is_not_played_says_why() -> None:

@@ -107,6 +107,7 @@ class Profile:
     writer_think_max_ns: int = 10 * MS  # of the clients that also write
     refused_wait_ns: int = 20 * MS  # how long a refused client waits
     probe_percent: int = 0  # writes that try a member other than the one that acknowledged this client's last write
+    request_hold_ppm: int = 0  # copies of writes that arrive up to `hold_max_ns` later
     reply_drop_ppm: int = 0
     retry_percent: int = 0  # unanswered writes that are retried in their session
     max_attempts: int = 4
@@ -243,6 +244,7 @@ _SNAPSHOTS = Profile(
 _RETRIES = Profile(
     drop_ppm=50_000,
     hold_ppm=5_000,
+    request_hold_ppm=20_000,
     reply_drop_ppm=50_000,
     retry_percent=90,
     client_timeout_ns=400 * MS,

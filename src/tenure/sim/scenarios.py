@@ -512,6 +512,28 @@ SCENARIOS |= {
         history=False,
         operations=3_000,
     ),
+    "S19": Scenario(
+        hazard="a write that was answered as changing nothing takes effect by a late copy",
+        idea="writes are held up on their way, and arrive after their repetitions were answered",
+        profile=dataclasses.replace(
+            PROFILES["calm"],
+            store=True,
+            clients=5,
+            readers=1,
+            keys=1,
+            read_percent=0,
+            stray_percent=0,
+            request_hold_ppm=500_000,
+            hold_max_ns=400 * MS,
+            client_timeout_ns=40 * MS,
+            retry_percent=100,
+            max_attempts=20,
+            think_max_ns=100 * MS,
+            writer_think_max_ns=600 * MS,  # a client's next write would refuse its late copies
+        ),
+        breaks=(),
+        operations=6_000,
+    ),
 }
 
 # H09, which no guard covers: a hypervisor stops the leader's clock while its process runs on, cut off from the others.

@@ -47,6 +47,7 @@ _PLAIN: tuple[dict[str, int], ...] = (
     {"apply_max_ns": 0, "apply_min_ns": 0},
     {"snapshot_every": 0},
     {"retry_percent": 0},
+    {"request_hold_ppm": 0},
     {"reply_drop_ppm": 0},
     {"read_stall_ppm": 0},
     {"clock_rate_max_ppm": 0},

@@ -65,6 +65,7 @@ GUARDS: dict[str, int] = {
     "S07": 47,
     "S11": 51,
     "S14": 54,
+    "S19": 59,
 }
 
 # A planted host bug that only the liveness bound can find. It shows that the bound works.

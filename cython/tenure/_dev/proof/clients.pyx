@@ -5,7 +5,8 @@ clients move to fresh keys, so that each key's history stays short enough for th
 written are the number of their operation, hence unique.
 
 An unanswered write may be retried on any member, in the same session, until it succeeds or the attempts run out. Then its
-outcome is unknown. A refusal applies only to that attempt.
+outcome is unknown. A refusal applies only to that attempt. A write may be held up on its way, so that it arrives after
+its repetition, or after the client's next operations.
 
 What a client asks is a `Call`, decided at once and recorded; in a replay each recorded call has a client of its own.
 """
@@ -43,6 +44,7 @@ from tenure._dev.proof.world cimport (
     count,
     random_below,
     random_between,
+    random_hit,
     stream_of,
     world_schedule,
 )
@@ -182,8 +184,11 @@ cdef void issue(World* w, int32_t at, const Call* call) noexcept nogil:
 
 cdef void send(World* w, int64_t operation, int32_t target) noexcept nogil:
     cdef Row* row = &w.history.data[operation - 1]
-    cdef Event* event = world_schedule(
-        w, w.now_ns + random_below(&row.rng, w.profile.client_delay_max_ns), EV_REQUEST, target)
+    cdef int64_t delay_ns = random_below(&row.rng, w.profile.client_delay_max_ns)
+    cdef Event* event
+    if row.kind != OP_GET and random_hit(&row.rng, w.profile.request_hold_ppm):
+        delay_ns += random_below(&row.rng, w.profile.hold_max_ns)
+    event = world_schedule(w, w.now_ns + delay_ns, EV_REQUEST, target)
     event.a = operation
     event.attempt = <uint8_t>w.clients.data[row.client].attempts
 

@@ -212,6 +212,7 @@ cdef struct ProfileC:
     int64_t writer_think_max_ns
     int64_t refused_wait_ns
     int64_t probe_percent
+    int64_t request_hold_ppm
     int64_t reply_drop_ppm
     int64_t retry_percent
     int64_t max_attempts

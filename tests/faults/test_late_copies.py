@@ -1,0 +1,103 @@
+"""Relays keep copies of writes back, and deliver them late and out of order, while the leader is killed."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.faults.cluster import Cluster, wait_until, wrong_with
+from tests.faults.relay import Relay
+
+import tenure
+from tenure.errors import OutcomeUnknown, Refused, Timeout
+from tenure.sim.history import Operation
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+CLIENTS = 4
+KEPT_SHARE = 0.4
+
+
+class Client:
+    """One caller with a relay to each member, and a key of its own."""
+
+    def __init__(self, name: str, ports: list[int], seed: str) -> None:
+        self.name, self.ports = name, ports
+        self.source = random.Random(seed)
+        self.history: list[Operation] = []
+        self.late: list[tuple[Relay, list[bytes]]] = []
+        self.delivered = 0
+
+    def run(self, over: threading.Event) -> None:
+        with contextlib.ExitStack() as stack:
+            relays = [stack.enter_context(Relay(port)) for port in self.ports]
+            for relay in relays:
+                relay.keeps = lambda: self.source.random() < KEPT_SHARE
+            while not over.is_set():
+                self.source.shuffle(relays)
+                # A new session each time: a later write of the same one would refuse the late copies.
+                with tenure.connect([relay.address for relay in relays], timeout=30) as store:
+                    self.write(store)
+                    self.deliver_some(relays)
+                    self.ask("get", None, lambda store=store: (store.get(self.name) or b"").decode() or None)
+
+    def write(self, store: tenure.KeyValue) -> None:
+        value = str(len(self.history))
+        if self.source.random() < 0.5:
+            self.ask("del", None, lambda: store.delete(self.name))
+        else:
+            self.ask("cas", (None, value), lambda: store.set_if_absent(self.name, value.encode()))
+
+    def ask(self, op: Any, value: Any, call: Callable[[], Any]) -> None:
+        call_ns = time.monotonic_ns()
+        try:
+            out = call()
+        except OutcomeUnknown:
+            self.history.append(Operation(self.name, op, self.name, value, None, call_ns, None, "unknown"))
+        except (Refused, Timeout):
+            self.history.append(Operation(self.name, op, self.name, value, None, call_ns, None, "fail"))
+        else:
+            self.history.append(Operation(self.name, op, self.name, value, out, call_ns, time.monotonic_ns(), "ok"))
+
+    def deliver_some(self, relays: list[Relay]) -> None:
+        for relay in relays:
+            while not relay.kept.empty():
+                self.late.append((relay, relay.kept.get()))
+        self.source.shuffle(self.late)
+        while len(self.late) > 3:
+            relay, command = self.late.pop()
+            with contextlib.suppress(OSError, EOFError):  # its member was killed
+                relay.deliver(command)
+                self.delivered += 1
+
+
+@pytest.mark.timeout(180)
+def test_late_copies_change_no_answer(tmp_path: Path, seed: int, long: bool) -> None:
+    """Fails when a copy takes effect after its caller was told that nothing changed, or takes effect twice."""
+    copies = 1000 if long else 60
+    over = threading.Event()
+    with Cluster(tmp_path, seed=seed) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
+        cluster.leader()
+        ports = list(cluster.redis_ports.values())
+        clients = [Client(f"k{number}", ports, f"{seed}.{number}") for number in range(CLIENTS)]
+        running = [pool.submit(client.run, over) for client in clients]
+
+        def wait_for_copies(count: int) -> None:
+            wait_until(f"{count} late copies", lambda: sum(client.delivered for client in clients) >= count, 80.0)
+
+        try:
+            wait_for_copies(copies)
+            cluster.kill(cluster.leader())
+            wait_for_copies(2 * copies)
+        finally:
+            over.set()
+            for one in running:
+                one.result()
+    assert wrong_with([operation for client in clients for operation in client.history]) is None
