@@ -84,8 +84,8 @@ jobs:
           CIBW_MUSLLINUX_AARCH64_IMAGE: musllinux_1_2
           CIBW_ENVIRONMENT: TENURE_ABI3=${{ matrix.abi3 || '0' }}
           # `python -m tests.wheels` runs these for interpreters of one's own.
-          CIBW_TEST_EXTRAS: cli,redis
-          CIBW_TEST_REQUIRES: pytest pytest-timeout pytest-xdist hypothesis
+          CIBW_TEST_EXTRAS: cli,cron,redis
+          CIBW_TEST_REQUIRES: pytest pytest-timeout pytest-xdist hypothesis tzdata
           # The wheel has no modules that only tests import: they are compiled beside it.
           CIBW_BEFORE_TEST: >-
             python -m pip install "setuptools>=77" "setuptools-scm>=8" "cython>=3.3,<3.4" &&
