@@ -6,8 +6,8 @@ which the kernel releases when their holder exits. Every test takes `door` while
 share `room`, and a test that runs alone takes it exclusively. Since that test holds `door` meanwhile, a stream of
 ordinary tests cannot starve it.
 
-An ordinary test that fails is run once more, alone, to tell a busy machine from a bug. The second result counts, and
-the summary shows the first. Each worker repeats only a few tests; further failures count at once.
+A test that fails with `TooSlow` (`slowness.py`) is run once more, alone. The second result counts, and the summary
+shows the first. No other failure is ever repeated: a wrong result that appears once is a fault of the product.
 
 Workers take one file at a time, since the fixtures of a file are expensive. In folders whose tests compute for long and
 share nothing, they take one test at a time. That way no worker is left with a long file while the others idle.
@@ -18,15 +18,19 @@ This is a pytest plugin; `conftest.py` registers it.
 from __future__ import annotations
 
 import fcntl
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.slowness import TooSlow, judged
 from xdist.scheduler import LoadFileScheduling
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from contextlib import AbstractContextManager
+
+    from xdist.workermanage import WorkerController
 
 ONE_BY_ONE = ("tests/simulation/", "tests/model/")
 
@@ -73,7 +77,7 @@ class Turns:
 
 TURNS = pytest.StashKey[Turns]()
 REPEATS = pytest.StashKey[set[str]]()  # node ids of the tests that this worker repeated
-MOST_REPEATS = 3
+MAX_REPEATS = 10  # of one worker; a machine that needs more is too slow for the whole run
 
 
 def shared_folder(config: pytest.Config, factory: pytest.TempPathFactory) -> Path:
@@ -88,6 +92,16 @@ class Scheduling(LoadFileScheduling):
     def _split_scope(self, nodeid: str) -> str:
         return nodeid if nodeid.startswith(ONE_BY_ONE) else super()._split_scope(nodeid)
 
+    def remove_node(self, node: WorkerController) -> str | None:
+        """Mark the test that crashed its worker as done, or xdist would give it to the next worker. Returns it."""
+        for tests in self.assigned_work[node].values():
+            for nodeid, completed in tests.items():
+                if not completed:
+                    tests[nodeid] = True
+                    super().remove_node(node)
+                    return nodeid
+        return super().remove_node(node)
+
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> Scheduling:
@@ -95,9 +109,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> Schedulin
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.stash[REPEATS] = set()
     if hasattr(config, "workerinput"):
         config.stash[TURNS] = Turns(Path(config.option.basetemp).parent)
-        config.stash[REPEATS] = set()
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -110,28 +124,50 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items[:] = in_order(items)
 
 
+def turn(config: pytest.Config, alone: bool) -> AbstractContextManager[None]:
+    """A run without workers has no other test to wait for."""
+    turns = config.stash.get(TURNS, None)
+    return nullcontext() if turns is None else turns.turn(alone)
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
     """Wait for the test's turn before its timeout starts."""
-    turns = item.config.stash.get(TURNS, None)
-    if turns is None or item.nodeid in item.config.stash[REPEATS]:
+    repeats = item.config.stash[REPEATS]
+    if item.nodeid in repeats:
         return (yield)
-    with turns.turn(is_alone(item)):
+    with turn(item.config, is_alone(item)):
         result = yield
-    if item.nodeid in item.config.stash[REPEATS]:
-        with turns.turn(alone=True):
+    if item.nodeid in repeats:
+        with turn(item.config, alone=True):
             return item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
     return result
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
+def pytest_runtest_call() -> Iterator[None]:
+    with judged():
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Iterator[None]:
+    """A condition that a fixture misses must not count against the next test."""
+    with judged():
+        return (yield)
+
+
+def was_only_too_slow(call: pytest.CallInfo[None]) -> bool:
+    """`TooSlow` that was raised in an `except` or `finally` block may have replaced a real failure."""
+    error = call.excinfo.value if call.excinfo else None
+    return call.when == "call" and isinstance(error, TooSlow) and error.__context__ is None and error.__cause__ is None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
     report = yield
-    repeats = item.config.stash.get(REPEATS, None)
-    may_repeat = (
-        repeats is not None and len(repeats) < MOST_REPEATS and item.nodeid not in repeats and not is_alone(item)
-    )
-    if report.failed and may_repeat:
+    repeats = item.config.stash[REPEATS]
+    if report.failed and was_only_too_slow(call) and item.nodeid not in repeats and len(repeats) < MAX_REPEATS:
         repeats.add(item.nodeid)
         report.outcome = "repeated"
     return report
@@ -142,9 +178,9 @@ def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] 
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """List the tests that failed and were repeated alone, whatever the second result was."""
+    """List the tests that were repeated, whatever the second result was."""
     for report in terminalreporter.getreports("repeated"):
-        terminalreporter.write_sep("_", f"failed beside others, and was repeated alone: {report.nodeid}")
+        terminalreporter.write_sep("_", f"the machine was too slow, so this was repeated alone: {report.nodeid}")
         terminalreporter.write_line(report.longreprtext)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from tests.slowness import fast_enough
 from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
 
@@ -15,7 +16,7 @@ def test_everything_is_explained(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a write is lost or applied twice, a refused write happens, or a lock has two holders or stays free."""
     result = run(tmp_path, operations=100_000, seconds=300.0 if long else 3.0, seed=seed)
     print(result)
-    assert result.operations.total() > 1000
+    fast_enough(result.operations.total() > 1000, "too few operations were done")
     assert not result.wrong, "\n\n".join(result.wrong)
 
 

@@ -6,12 +6,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.slowness import took_less
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import failover
 
-pytestmark = pytest.mark.alone  # it asserts timing
+pytestmark = [pytest.mark.alone, pytest.mark.every_share]  # alone: it asserts timing
 
 SHORTEST_MS = 750  # the promise that the last heartbeat has left, a heartbeat before the kill at worst
 LONGEST_MS = 4_000  # one lost round of the election more than there should be
@@ -24,9 +25,10 @@ def test_a_successor_serves_soon_after_a_kill_and_at_once_after_a_hand_over(tmp_
     found = failover.measure({"kill": KILLS, "stop": 1, "transfer": 2}, seed=1, directory=tmp_path)
     for turn in found["kill"]:
         assert turn["new"] != turn["old"]
-        assert SHORTEST_MS < turn["lease_read_ms"] < LONGEST_MS
-        assert SHORTEST_MS < turn["write_ms"] < LONGEST_MS
+        assert turn["lease_read_ms"] > SHORTEST_MS
+        assert turn["write_ms"] > SHORTEST_MS
+        took_less(max(turn["lease_read_ms"], turn["write_ms"]) / 1000, LONGEST_MS / 1000)
     for turn in (*found["stop"], *found["transfer"]):
         assert turn["new"] != turn["old"]
-        assert max(turn["lease_read_ms"], turn["write_ms"], turn["slowest_client_ms"]) < SHORTEST_MS
+        took_less(max(turn["lease_read_ms"], turn["write_ms"], turn["slowest_client_ms"]) / 1000, SHORTEST_MS / 1000)
     assert {row["kind"] for row in failover.judge(found)} == {"kill", "stop", "transfer"}

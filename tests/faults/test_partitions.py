@@ -19,6 +19,7 @@ from tests.faults.clients import Book, Connection, Load, NoAnswerError
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.conftest import LONG
 from tests.faults.probe import LeaseProbe
+from tests.slowness import took_less
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -183,7 +184,7 @@ def test_every_member_is_cut_off_from_every_other(
                 load.go_on()
                 load.wait_for_writes(50)
                 print(f"{network}: cut for {cut_s} s, a leader {led_s:.2f} s after the healing")
-                assert led_s < HEALING_S
+                took_less(led_s, HEALING_S)
         judge(cluster, book)
 
 
@@ -226,7 +227,7 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
             f"{flaps} flaps, {during} writes meanwhile, {recovered_s:.2f} s to 50 writes afterwards; reads by leases "
             f"{[sum(one.served for one in probe.reads) for probe in probes]}; refusals {load.codes()}"
         )
-        assert recovered_s < 15.0
+        took_less(recovered_s, 15.0)
         judge(cluster, book)
 
 

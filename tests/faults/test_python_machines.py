@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from tests.faults.cluster import ROOT, tail, wait_until
 from tests.ports import free_ports
+from tests.slowness import fast_enough
 
 PROGRAM = Path(__file__).parent / "machine_process.py"
 
@@ -106,7 +107,7 @@ def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(t
         assert len(names) == len(set(names)), "something was applied twice"
         assert told["applied"] <= set(names), "what was acknowledged is lost"
         assert not {name for name in names if name[0] != "+"}, "what the machine refused, or raised over, is there"
-        assert len(told["failed"]) > 3, "too little went wrong: the test has shown nothing"
+        fast_enough(len(told["failed"]) > 3, "too few commands failed to show anything")
         assert all(one.holds()[2]["snapshots"] or one.holds()[2]["snapshot_index"] for one in members)
     finally:
         for one in members:

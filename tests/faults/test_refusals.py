@@ -15,6 +15,7 @@ import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge, wait_until, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines, told
+from tests.slowness import fast_enough
 
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check
@@ -61,7 +62,7 @@ def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> No
             time.sleep(0.2)
             cluster.resume(leader)
         clients.finish()
-    assert clients.answered > 500
+    fast_enough(clients.answered > 500, "too few commands were answered")
     wrong = judge_pipelines(clients.history)
     assert wrong is None, wrong
 

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge, wait_until
+from tests.slowness import took_less
 
-pytestmark = pytest.mark.alone  # it asserts timing
+pytestmark = [pytest.mark.alone, pytest.mark.every_share]  # alone: it asserts timing
 
 TIMEOUT_S = 1.0
 ELECTION_S = 2 * TIMEOUT_S + 0.3  # of a leader that hands nothing over: silence, randomised up to twice the timeout
@@ -56,4 +57,4 @@ def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, lon
         print(f"{how}: longest gap between answers {gaps}, {len(writes)} writes, refusals {load.codes()}")
         judge(cluster, book)
     limit = TIMEOUT_S / 2 if how == "graceful" else ELECTION_S + 1.5  # a client gives a dead member up after 1.5 s
-    assert max(gaps.values()) < limit, gaps
+    took_less(max(gaps.values()), limit)

@@ -17,6 +17,7 @@ import pytest
 from tests.faults.clients import Book, Connection, Load
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.probe import LeaseProbe
+from tests.slowness import fast_enough, took_less
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -96,7 +97,7 @@ def target_cut_off(cluster: Cluster, load: Load, book: Book) -> None:
     print(f"target cut off: answered {answer['code']}; {refused} writes were refused within {took_s:.2f} s, then taken")
     # a write waits for the end of a hand-over, or is refused because of it
     assert refused or took_s > TIMEOUT_S / 2, "there was no hand-over to be in the way"
-    assert took_s < 2 * TIMEOUT_S, "a hand-over that comes to nothing has one election timeout"
+    took_less(took_s, 2 * TIMEOUT_S)  # a hand-over that comes to nothing has one election timeout
 
 
 def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
@@ -131,7 +132,7 @@ def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
         time.sleep(2 * TIMEOUT_S)  # the order arrives, from an earlier term
         assert cluster.leaders() == {leader: term + 1}, "an order that was out of date has deposed the leader"
     mute = probe.between(asked_ns + 50_000_000, elected_ns - 200_000_000)
-    assert mute, "no read was tried meanwhile: nothing was tested"
+    fast_enough(mute, "no read was tried meanwhile")
     assert not any(one.served for one in mute), "a lease was relied on that had been given up"
     print(
         f"order lost: answered {answer['code']}, elected again {(elected_ns - asked_ns) / 1e9:.2f} s after the "

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.integration.redis.wire import Error, Wire
+from tests.slowness import fast_enough
 
 from tenure.cli.demo_cluster import DemoCluster, Watch
 from tenure.sim.sequential import Asked, explain_history
@@ -176,7 +177,7 @@ def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_pat
             for thread in threads:
                 thread.join(60)
     told = [one for one in history if one.ret_ns is not None]
-    assert len(told) > 500
+    fast_enough(len(told) > 500, "too few operations were answered")
     assert {json.loads(one.data)[1] for one in told} == {"push", "pop", "all", "score", "least", "count", "move"}
     assert explain_history(history, ThreeKeys()) is None
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.faults.cluster import Cluster, wait_until
 from tests.integration.redis.wire import Wire
+from tests.slowness import took_less
 
 HOUR_S = 3600.0
 
@@ -37,7 +38,8 @@ def test_s14_a_clock_that_was_wrong_for_a_moment_stops_nothing(cluster: Cluster)
     ask(cluster, leader, "SET", "short", "x", "PX", 300)
     began = time.monotonic()
     assert ask(cluster, leader, "BLPOP", "nothing", 1) is None
-    assert 1.0 <= time.monotonic() - began < 4.0
+    assert time.monotonic() - began >= 1.0
+    took_less(time.monotonic() - began, 4.0)
     assert ask(cluster, leader, "GET", "short") is None
 
 

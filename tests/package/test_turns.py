@@ -54,7 +54,8 @@ def test_a_test_marked_alone_overlaps_with_no_other(tmp_path):
     ran = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "turns", "-q", "-n", "2", "--dist", "loadfile", "--no-loadscope-reorder",
          "-p", "no:cacheprovider", "-c", str(tmp_path / "pytest.ini"), str(tmp_path)],
-        cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(TESTS)}, capture_output=True, text=True, check=False,
+        cwd=tmp_path, env={**os.environ, "PYTHONPATH": f"{TESTS}:{TESTS.parent}"},
+        capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert ran.returncode == 0, ran.stdout + ran.stderr
     assert "12 passed" in ran.stdout

@@ -14,6 +14,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+from tests.slowness import fast_enough
 
 import tenure
 from tenure._core import clock
@@ -117,7 +118,7 @@ def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, A
     lease.invalidate()
     thread.join(10)
     assert held
-    assert held[0] > 1000
+    fast_enough(held[0] > 1000, "the loop had too little time to read")
 
 
 @pytest.mark.parametrize("other", [None, 1, Lease(), AppliedIndex()])

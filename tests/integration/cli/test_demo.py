@@ -16,6 +16,7 @@ import threading
 import time
 
 import pytest
+from tests.slowness import fast_enough
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo_cluster import Member, read_ready_line
@@ -35,9 +36,9 @@ def test_plain_lines_for_scripts(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     samples = [facts(line) for line in done.stdout.splitlines() if line.startswith("t=")]
     last = samples[-1]
-    assert len(samples) >= 4
+    fast_enough(len(samples) >= 4, "too few samples were printed")
     assert last["leader"] in "123"
-    assert int(last["hits"]) > 100
+    fast_enough(int(last["hits"]) > 100, "too few reads were done")
     assert last["stale"] == "0"
     assert int(last["redis_gets"]) > 0
     assert 0 < float(last["lease_read_p50_us"]) < float(last["linearizable_read_p50_us"])

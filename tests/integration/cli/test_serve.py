@@ -15,6 +15,7 @@ import urllib.request
 
 import pytest
 from tests.ports import free_ports
+from tests.slowness import took_less
 
 from .processes import FAST, Served, tenure, wait_until
 
@@ -222,7 +223,7 @@ def test_a_second_signal_ends_it_at_once(serve, tmp_path):
         leader.process.wait(0.5)
     begin = time.monotonic()
     assert leader.end(signal.SIGTERM) == 128 + signal.SIGTERM
-    assert time.monotonic() - begin < 3
+    took_less(time.monotonic() - begin, 3)
 
 
 def test_it_stops_with_the_process_that_holds_its_input(serve, tmp_path):

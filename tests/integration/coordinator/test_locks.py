@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.slowness import took_less
 
 import tenure
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
@@ -88,7 +89,7 @@ def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
         ahead[0] = TTL_S
         begun = time.monotonic()
         assert told.result()
-        assert time.monotonic() - begun < 2  # a renewal comes every 7.8 s
+        took_less(time.monotonic() - begun, 2)  # a renewal comes every 7.8 s
 
     async def use():
         async with store.aio.lock("nightly", ttl=TTL_S) as lock:

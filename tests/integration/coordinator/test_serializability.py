@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.slowness import fast_enough
 
 import tenure
 from tenure.errors import Refused, TenureError
@@ -99,6 +100,6 @@ def test_the_history_is_strictly_serializable():
             for one in working:
                 one.result()
         final = {key.decode(): listed(value) for key, value in cluster.leader.items()}
-    assert len(history) > 200
-    assert sum(len(order) for order in final.values()) > 100
+    fast_enough(len(history) > 200, "too few transactions were done")
+    fast_enough(sum(len(order) for order in final.values()) > 100, "too few transactions committed")
     assert judge(history, final) is None

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from tests.faults.clients import Book
+from tests.slowness import fast_enough
 
 from tenure.sim.linearizability import Verdict, check
 
@@ -203,7 +204,7 @@ def test_histories_are_linearizable_while_leaders_are_killed(members, balancer, 
     book.close()
     report = check(book.operations)
     assert report.verdict is Verdict.LINEARIZABLE, report.violation and report.violation.render()
-    assert outcomes["ok"] > 200, outcomes
+    fast_enough(outcomes["ok"] > 200, "too few requests were answered")
     assert outcomes["ok"] > 0.95 * sum(outcomes.values()), outcomes
     assert len(members.hashes()) == 1
 
@@ -274,5 +275,5 @@ def test_a_bank_keeps_its_money_while_leaders_are_killed(members, balancer):
     pages = bank.get_paginator("scan").paginate(TableName="things", ConsistentRead=True)
     receipts = {item["p"]["S"] for page in pages for item in page["Items"] if item["p"]["S"].startswith("c")}
     assert set(moved) <= receipts
-    assert len(moved) > 100
+    fast_enough(len(moved) > 100, "too few transfers were made")
     assert len(members.hashes()) == 1

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.slowness import took_less
 
 from tenure import errors
 from tenure.engine import State, aio
@@ -196,7 +197,7 @@ def test_async_with_closes_without_blocking_the_loop(one):
             began = time.monotonic()
             closing = asyncio.create_task(engine.aio.close())
             await asyncio.sleep(0.05)
-            assert time.monotonic() - began < 0.15
+            took_less(time.monotonic() - began, 0.15)
             await closing
             assert (await write).value == b"1"
         with pytest.raises(errors.Closed):

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.ports import free_addresses
+from tests.slowness import took_less
 from tests.threads import threads_of
 
 import tenure
@@ -91,7 +92,7 @@ def test_closing_under_load_answers_every_caller(three, graceful):
     for thread in threads:
         thread.join(5)
     assert not any(thread.is_alive() for thread in threads)
-    assert took < 3.0
+    took_less(took, 3.0)
     assert len(ends) == 12
     allowed = (errors.Closed, errors.NotLeader, errors.OutcomeUnknown)
     assert all(isinstance(end, allowed) for end in ends), ends
@@ -154,7 +155,7 @@ def test_a_machine_that_hangs_does_not_hang_the_end(one):
         time.sleep(0.005)
     began = time.monotonic()
     engine.close(timeout=0.3)
-    assert time.monotonic() - began < 3.0
+    took_less(time.monotonic() - began, 3.0)
     writer.join(2)
     assert len(ends) == 1
     machine.gate.set()

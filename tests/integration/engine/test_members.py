@@ -8,6 +8,7 @@ import time
 
 import pytest
 from tests.ports import free_addresses
+from tests.slowness import took_less
 
 from tenure import errors
 from tenure._core.clock import now_ns
@@ -137,12 +138,11 @@ def test_status_and_configuration(three):
 
 def test_a_lease_holds_within_a_second_of_the_first_election(clusters):
     cluster = clusters(3, config=Config())
-    began = time.monotonic()
     for engine in cluster.engines.values():
         engine.wait_for_leader()
     led = time.monotonic()
     cluster.leader()
-    assert time.monotonic() - led < 1.0, f"the election took {led - began}"
+    took_less(time.monotonic() - led, 1.0)
 
 
 def test_lease_reads_hit_and_are_answered_locally(three):
@@ -207,7 +207,7 @@ def test_closing_the_leader_hands_over_fast(three):
     began = time.monotonic()
     leader.close()
     successor = three.leader(among=rest)
-    assert time.monotonic() - began < 1.0
+    took_less(time.monotonic() - began, 1.0)
     assert successor.propose(b"a=2").value == b"1"
 
 
@@ -403,7 +403,7 @@ def test_very_many_reads_that_fail_at_once_do_not_hold_the_loop_up(three):
         finished = []
         inbox.drain(finished)
         answered += len(finished)
-    assert leader._core.gauges()["longest_pass_ns"] < 2_000_000_000
+    took_less(leader._core.gauges()["longest_pass_ns"] / 1e9, 2)
 
 
 class Batched(Dictionary):

@@ -7,6 +7,7 @@ import threading
 import time
 
 import pytest
+from tests.slowness import took_less
 
 from tenure.config import Config
 from tenure.engine.outcome import Code
@@ -39,7 +40,8 @@ def test_what_the_first_attempt_took_is_part_of_the_time_limit(left_alone, timeo
     began = time.monotonic()
     with pytest.raises(Timeout, match="no quorum"):
         left_alone.linearizable_read(timeout=timeout)
-    assert LIMIT_S <= time.monotonic() - began < LIMIT_S + ATTEMPT_S - 0.4
+    assert time.monotonic() - began >= LIMIT_S
+    took_less(time.monotonic() - began, LIMIT_S + ATTEMPT_S - 0.4)
 
 
 def test_an_attempt_that_a_stalled_member_never_began_is_repeated(tmp_path, monkeypatch):

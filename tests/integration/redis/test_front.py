@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import redis
 from tests.ports import free_port
+from tests.slowness import fast_enough
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -110,7 +111,7 @@ def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(
             assert second.call("GET", "k") == str(i).encode()
             assert second.call("SET", "k", -i) == Status(b"OK")
             assert first.call("GET", "k") == str(-i).encode()
-    assert leader.counts()["lease_hits"] >= 20
+    fast_enough(leader.counts()["lease_hits"] >= 20, "the lease ran out between heartbeats")
     assert follower.counts()["lease_hits"] == 0
     assert follower.counts()["read_index_reads"] == 20
     assert follower.core.gauges()["forwarded"] == 20

@@ -7,6 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tests.slowness import took_less
+
 from tenure._host.python.host_core import CHANGE, TRANSFER, HostCore
 from tenure.engine.outcome import OK
 
@@ -52,7 +54,7 @@ def test_a_leader_that_comes_back_answers_what_it_is_asked_now(held_apart: Clust
             assert wire.call("INCR", "n") == i + 1
         wire.send(encode("INCR", "n") * 50)
         assert [wire.reply() for _ in range(50)] == list(range(51, 101))
-        assert time.monotonic() - began < 4  # and at once
+        took_less(time.monotonic() - began, 4)  # and at once
         # They never took effect there, so they were handed to the next leader, once, in their order.
         assert [waiting.reply() for _ in range(20)] == list(range(1, 21))
         assert wire.call("GET", "lost") == b"20"

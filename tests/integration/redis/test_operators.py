@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.slowness import took_less
 
 from .cluster import cluster
 from .wire import Error, Status, Wire, encode
@@ -78,9 +79,10 @@ def test_clients_wait_for_the_end_of_a_pause(tmp_path: Path, io_threads: int) ->
             began = time.monotonic()
             writer.send(encode("INCR", "a") + encode("GET", "a"))
             assert reader.call("GET", "a") == b"1"
-            assert time.monotonic() - began < 0.5
+            took_less(time.monotonic() - began, 0.5)
             assert (writer.reply(), writer.reply()) == (2, b"2")
-            assert 0.5 < time.monotonic() - began < 5
+            assert time.monotonic() - began > 0.5
+            took_less(time.monotonic() - began, 5)
 
             assert operator.client_pause(60_000)
             began = time.monotonic()
@@ -88,7 +90,8 @@ def test_clients_wait_for_the_end_of_a_pause(tmp_path: Path, io_threads: int) ->
             time.sleep(0.2)
             assert operator.client_unpause()
             assert reader.reply() == b"2"
-            assert 0.2 < time.monotonic() - began < 5
+            assert time.monotonic() - began > 0.2
+            took_less(time.monotonic() - began, 5)
 
 
 def test_replies_may_be_left_out(one: Member, redis_server: int) -> None:

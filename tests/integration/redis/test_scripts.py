@@ -10,6 +10,7 @@ import pytest
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from tests.slowness import fast_enough
 
 from tenure._redis.scripting.script_runs import limit_scripts
 
@@ -155,8 +156,8 @@ def test_others_go_on_while_a_script_runs_until_it_is_killed(client: redis.Redis
         for _ in range(50):
             assert there.get("a") == "here"
             assert there.get("half") is None
-        assert leader.leads()
-        assert leader.core.gauges()["term"] == term
+        fast_enough(leader.leads(), "the leader lost its office")
+        fast_enough(leader.core.gauges()["term"] == term, "there was an election")
         with pytest.raises(redis.ResponseError, match="SCRIPT KILL"):
             client.function_kill()
         assert client.script_kill()

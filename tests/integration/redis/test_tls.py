@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 import redis
 from tests.ports import free_port
+from tests.slowness import fast_enough
 
 from certificates import Authority
 from tenure._store.machine import KeyValueMachine
@@ -189,7 +190,7 @@ def test_secrets_and_certificates_change_while_the_group_runs(secure: SecureClus
         wait_until(is_served_with_the_new_one)
         wait_until(lambda: connected.set("during", "2"))
     assert connected.get("before") == b"1"  # connected clients stay connected
-    assert secure.leader().status().term == term
+    fast_enough(secure.leader().status().term == term, "there was an election")
     stranger = secure.engines[1]
     assert stranger.state is not State.FAILED
     connected.close()

@@ -7,6 +7,7 @@ import sys
 import time
 
 import pytest
+from tests.slowness import took_less
 
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
@@ -22,7 +23,7 @@ def test_three_members_are_ready_before_an_election_timeout(tenure_cluster):
         with Cluster() as cluster:
             times.append(time.monotonic() - began)
             assert len(cluster.stores) == 3
-    assert min(times) < min(engine.config.election_timeout_s for engine in tenure_cluster.engines.values())
+    took_less(min(times), min(engine.config.election_timeout_s for engine in tenure_cluster.engines.values()))
 
 
 def test_a_member_that_stops_comes_back_with_what_it_had(tenure_cluster):

@@ -12,6 +12,7 @@ from contextlib import suppress
 
 import pytest
 from tests.ports import free_port
+from tests.slowness import took_less
 
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status
@@ -160,7 +161,7 @@ def test_silent_clients_do_not_keep_others_out_for_long(monkeypatch):
         silent = [socket.create_connection((running.host, running.port)) for _ in range(server_module.AT_A_TIME)]
         begin = time.monotonic()
         assert fetch(running, "/status")[0] == 200
-        assert time.monotonic() - begin < 5
+        took_less(time.monotonic() - begin, 5)
         for one in silent:
             one.close()
 
@@ -174,7 +175,7 @@ def test_a_client_that_sends_a_byte_at_a_time_is_hung_up_on(monkeypatch):
         begin = time.monotonic()
         with pytest.raises(OSError):
             trickle(slow, 5)
-        assert time.monotonic() - begin < 4
+        took_less(time.monotonic() - begin, 4)
 
 
 def trickle(client: socket.socket, seconds: float) -> None:
@@ -192,7 +193,7 @@ def test_silent_clients_do_not_hold_up_the_end():
         time.sleep(0.3)  # until all slots are taken, and the next client has to wait
         begin = time.monotonic()
         running.close()
-        assert time.monotonic() - begin < server_module.REQUEST_S / 2
+        took_less(time.monotonic() - begin, server_module.REQUEST_S / 2)
 
 
 def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
@@ -294,7 +295,7 @@ def test_idle_connections_delay_no_request(server):
         begun = time.monotonic()
         for _ in range(5):
             assert fetch(server, "/health")[0] == 200
-        assert time.monotonic() - begun < server_module.REQUEST_S / 2
+        took_less(time.monotonic() - begun, server_module.REQUEST_S / 2)
     finally:
         for connection in idle:
             connection.close()

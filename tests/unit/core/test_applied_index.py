@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.slowness import took_less
 
 from tenure._core.applied_index import AppliedIndex, WaitResult
 from tenure._dev import core_stress
@@ -52,7 +53,9 @@ def test_what_was_applied_is_not_waited_for() -> None:
 def test_a_wait_ends_after_its_timeout_and_not_before(timeout_ns: int) -> None:
     begin = time.monotonic_ns()
     assert AppliedIndex().wait(1, timeout_ns) == WAIT_TIMED_OUT
-    assert timeout_ns <= time.monotonic_ns() - begin < timeout_ns + SECOND_NS
+    took_ns = time.monotonic_ns() - begin
+    assert took_ns >= timeout_ns
+    took_less(took_ns / SECOND_NS, timeout_ns / SECOND_NS + 1)
 
 
 def test_a_timeout_of_any_length_is_understood() -> None:
@@ -172,7 +175,7 @@ def test_ctrl_c_ends_a_wait_of_the_main_thread() -> None:
     process.send_signal(signal.SIGINT)
     rest, _ = process.communicate(timeout=10)
     assert rest == "interrupted\n"
-    assert time.monotonic() - begin < 2
+    took_less(time.monotonic() - begin, 2)
     assert process.returncode == 0
 
 

@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from tests.slowness import took_less
 
 from dynamo import Refusal, invalid, refused, values
 
@@ -272,7 +273,7 @@ def test_huge_requests_are_refused_before_they_are_read(table, operation, openin
     began = time.process_time()
     with pytest.raises(Refusal):
         table.raw(operation, body)
-    assert time.process_time() - began < 0.5  # reading it takes seconds
+    took_less(time.process_time() - began, 0.5)  # reading it takes seconds
 
 
 def test_batches_may_be_large(table):

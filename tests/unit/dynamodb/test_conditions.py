@@ -1,6 +1,7 @@
 """Condition expressions: what is true of which item, and what AWS refuses before it reads any."""
 
 import pytest
+from tests.slowness import took_less
 
 from dynamo import Refusal, invalid, refused, value
 
@@ -274,7 +275,7 @@ def test_hostile_conditions_are_judged_in_milliseconds(table, text):
     except Refusal as error:
         if not error.name.startswith("ValidationException"):
             raise
-    assert time.process_time() - began < 0.25
+    took_less(time.process_time() - began, 0.25)
 
 
 def test_the_deepest_condition_that_is_allowed_is_judged(item):

@@ -12,6 +12,7 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from tests.slowness import took_less
 
 from memory_space import MemorySpace
 from tenure.adapters.dynamodb import serve
@@ -123,7 +124,7 @@ def test_a_body_over_the_limit_is_refused_before_it_is_read(server):
         began = time.perf_counter()
         client.sendall(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 16777217\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 413 ")
-        assert time.perf_counter() - began < 1
+        took_less(time.perf_counter() - began, 1)
 
 
 def test_a_chunked_body_over_the_limit_is_refused(server):

@@ -11,6 +11,7 @@ import threading
 import time
 
 import pytest
+from tests.slowness import took_less
 
 from tenure.engine import lifecycle as module
 from tenure.engine.lifecycle import Lifecycle
@@ -56,7 +57,7 @@ def test_patience_that_runs_out_makes_the_end_come_at_once():
     lifecycle.close(timeout=0.05)
     assert lifecycle.ended
     assert core.hurried.is_set()
-    assert time.monotonic() - began < 2
+    took_less(time.monotonic() - began, 2)
 
 
 def test_a_second_closer_may_hasten_the_first():
@@ -202,7 +203,7 @@ def test_an_end_at_once_does_not():
     lifecycle.before_stop(lambda: False)
     began = time.monotonic()
     lifecycle.close(graceful=False)
-    assert time.monotonic() - began < 2
+    took_less(time.monotonic() - began, 2)
 
 
 def test_a_pump_that_closes_its_own_engine_does_not_wait_for_itself():
@@ -236,7 +237,7 @@ def test_what_was_left_open_is_closed_at_exit_side_by_side():
     began = time.monotonic()
     module.close_what_is_open()
     assert all(lifecycle.ended for lifecycle in lifecycles)
-    assert time.monotonic() - began < 1.0
+    took_less(time.monotonic() - began, 1.0)
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+from tests.slowness import took_less
+
 from names import Names, own_names
 from unit.net.network import connected, endpoint, pump_for, pump_until
 
@@ -78,4 +80,4 @@ def test_the_end_waits_for_no_name() -> None:
     one.pump()
     began = time.monotonic()
     one.close()
-    assert time.monotonic() - began < 1.0
+    took_less(time.monotonic() - began, 1.0)

@@ -8,6 +8,7 @@ import threading
 import time
 
 import pytest
+from tests.slowness import took_less
 
 from tenure._dev.redis_by_hand import RedisByHand
 from tenure._redis.scripting.script_runs import limit_scripts
@@ -57,7 +58,7 @@ def test_whatever_a_script_does_it_ends_at_the_limit_and_nothing_of_it_stays(
     begin = time.monotonic()
     reply = redis.call(b"EVAL", b"redis.call('set', 'a', 'changed'); " + body, b"0")
     assert reply == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
-    assert time.monotonic() - begin < 5
+    took_less(time.monotonic() - begin, 5)
     assert redis.call(b"GET", b"a") == b"$6\r\nbefore\r\n"
     assert redis.call(b"EVAL", b"return 5", b"0") == b":5\r\n"
 

@@ -8,6 +8,7 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.slowness import took_less
 
 from tenure._dev.redis_by_hand import RedisByHand
 
@@ -60,4 +61,4 @@ def test_a_search_without_end_is_ended():
     assert reply == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
     reply = redis.call(b"EVAL", b"return (('a'):rep(5000):find('.-.-.-.-b'))", b"0")
     assert reply == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
-    assert time.monotonic() - begin < 5
+    took_less(time.monotonic() - begin, 5)

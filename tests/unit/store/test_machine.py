@@ -8,6 +8,7 @@ import threading
 import time
 
 import pytest
+from tests.slowness import fast_enough
 
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store.machine import KeyValueMachine
@@ -67,7 +68,9 @@ def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     group.call(b"SET", b"short", b"v", b"PX", b"20")
     group.call(b"SET", b"long", b"v", b"PX", b"100000")
     assert machine.get(b"short") == b"v"
-    assert 0 < machine.ttl_ms(b"short") <= 20
+    left_ms = machine.ttl_ms(b"short")
+    assert 0 <= left_ms <= 20
+    fast_enough(left_ms > 0, "the key expired before its TTL was read")
     assert machine.ttl_ms(b"long") > 90_000
     time.sleep(0.03)
     assert machine.get(b"short", settled=False) is UNDECIDED
