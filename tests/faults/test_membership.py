@@ -82,6 +82,7 @@ def check_group(cluster: Cluster) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.every_share
 @pytest.mark.timeout(120)
 def test_the_group_changes_under_load(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a change loses what was acknowledged, two majorities decide, a removed leader reads from its lease,

@@ -202,6 +202,7 @@ def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Boo
 
 
 @pytest.mark.long
+@pytest.mark.every_share
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
 def test_without_the_expiry_check_stale_reads_are_found(tmp_path: Path, book: Book, seed: int) -> None:
