@@ -110,7 +110,7 @@ class Config:
         max_message_bytes: The largest message between members; only a single command may be larger. It is also the
             largest command for a state machine in Python. Values: at least 1.
         max_unit_bytes: The largest value in the key-value store, and the most that one command, script or transaction
-            may change. Keys may take another 64 KiB. It is also limited to `max_frame_bytes` minus 128 KiB. Values: at
+            may change. It is also limited to `max_frame_bytes` minus 64 KiB. Keys may take another 60 KiB. Values: at
             least 1.
         max_inflight_messages: How many messages with log entries may be on their way to one follower. Values: 1 to
             2147483647.
@@ -353,8 +353,8 @@ class Config:
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,
-            # leave room for the frame header, the entry header and the key
-            "max_unit_bytes": min(self.max_unit_bytes, self.max_frame_bytes - min(1 << 17, self.max_frame_bytes // 2)),
+            # The rest of a frame is for headers and the key. Released builds took values of this size.
+            "max_unit_bytes": min(self.max_unit_bytes, self.max_frame_bytes - min(1 << 16, self.max_frame_bytes // 2)),
             "max_inflight_messages": self.max_inflight_messages,
             "max_inflight_bytes": self.max_inflight_bytes,
             "max_uncommitted_bytes": self.max_uncommitted_bytes,

@@ -18,8 +18,6 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     raft.rate_denominator = left.pop("rate_denominator", raft.rate_denominator)
     raft.max_message_bytes = left.pop("max_message_bytes", raft.max_message_bytes)
     wal.max_value_bytes = left.pop("max_unit_bytes", 32 << 20)
-    # an entry also holds the value's key and the effect's header
-    raft.max_entry_bytes = wal.max_value_bytes + min(wal.max_value_bytes // 2, <uint64_t>1 << 16)
     raft.max_inflight_messages = left.pop("max_inflight_messages", raft.max_inflight_messages)
     raft.max_inflight_bytes = left.pop("max_inflight_bytes", raft.max_inflight_bytes)
     raft.max_uncommitted_bytes = left.pop("max_uncommitted_bytes", raft.max_uncommitted_bytes)
@@ -38,6 +36,11 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     wal.tells_address = left.pop("tells_address", True)
     wal.max_memory_bytes = left.pop("max_memory_bytes", UINT64_MAX)
     transport.max_frame_bytes = left.pop("max_frame_bytes", 16 << 20)
+    # An entry also holds the value's key and the effect's header. With the headers of a message it must fit into one frame,
+    # or the leader would append an entry that it can never send.
+    raft.max_entry_bytes = min(
+        wal.max_value_bytes + min(wal.max_value_bytes // 2, <uint64_t>1 << 16),
+        transport.max_frame_bytes - min(transport.max_frame_bytes // 4, <uint64_t>1 << 12))
     transport.max_queued_bytes = left.pop("max_queued_bytes", 64 << 20)
     if left:
         raise TypeError(f"unknown options: {', '.join(sorted(left))}")

@@ -1,0 +1,91 @@
+"""With small frames, the largest value is 64 KiB less than a frame, as in release 5222c42. It reaches every member."""
+
+import os
+
+import pytest
+import redis
+from tests.integration.redis.cluster import wait_until
+
+import tenure
+from tenure.config import Config
+from tenure.errors import TooLarge
+from tenure.testing import Cluster
+
+# Copying and syncing megabytes delays heartbeats on a busy machine.
+STEADY = {"election_timeout_s": 3.0, "call_timeout_s": 30.0}
+
+
+def frames_of(frame_bytes):
+    """The queue holds just one frame, which is the hardest case for the sender."""
+    return Config(max_frame_bytes=frame_bytes, max_queued_bytes=frame_bytes, max_message_bytes=1 << 16, **STEADY)
+
+
+def check_all_have(cluster, values):
+    for id, engine in cluster.engines.items():
+        assert cluster.stores[id].get_many(list(values)) == list(values.values())
+        assert all(engine.state_machine.get(key) == value for key, value in values.items())
+
+
+@pytest.mark.parametrize("frame_bytes", [128 << 10, 200 << 10, 4 << 20])
+def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
+    largest = frame_bytes - (64 << 10)
+    with Cluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
+        address = cluster.followers[0].engine.redis_address
+        with tenure.connect(address) as connected, redis.Redis.from_url(f"redis://{address}") as client:
+            writers = {b"leader": cluster.leader, b"follower": cluster.followers[0], b"connect": connected}
+            values = {key: os.urandom(largest) for key in (*writers, b"redis")}
+            for key, writer in writers.items():
+                writer.set(key, values[key])
+                with pytest.raises(TooLarge) as refusal:
+                    writer.set(key, bytes(largest + 1))
+                assert refusal.value.limit_bytes == largest
+            client.set(b"redis", values[b"redis"])
+            with pytest.raises(redis.ResponseError, match="max_unit_bytes"):
+                client.set(b"redis", bytes(largest + 1))
+            check_all_have(cluster, values)
+            assert connected.get(b"redis") == values[b"redis"]
+            assert client.getdel(b"leader") == values[b"leader"]  # the leader's answer is a frame too
+
+
+def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
+    frame_bytes = 4 << 20
+    values = {b"in the snapshot": os.urandom(frame_bytes - (64 << 10))}
+    config = Config(max_frame_bytes=frame_bytes, snapshot_every=20, **STEADY)
+    with Cluster(3, config=config) as cluster:
+        leader, absent = cluster.leader, cluster.followers[0].engine.member_id
+        cluster.stop(absent)
+        leader.set_many(values)
+        missed = leader.engine.status().last_index
+
+        def compacted():
+            leader.increment(b"filler")
+            return leader.engine.status().first_index > missed
+
+        wait_until(compacted, 40)
+        engine = cluster.start(absent)
+        wait_until(lambda: engine.status().counters["snapshots_installed"], 30)
+        values[b"in the log"] = os.urandom(frame_bytes - (64 << 10))
+        cluster.stores[absent].set(b"in the log", values[b"in the log"])
+        check_all_have(cluster, values)
+        cluster.stop(absent)
+        cluster.start(absent)
+        check_all_have(cluster, values)
+
+
+@pytest.mark.parametrize("writer", ["leader", "follower"])
+def test_a_write_that_no_frame_holds_is_refused_and_blocks_no_later_one(writer):
+    """The key fills the rest of the frame. An entry that the leader accepts and cannot send would stop the group."""
+    frame_bytes = 256 << 10
+    value = bytes(frame_bytes - (64 << 10))
+    with Cluster(3, config=frames_of(frame_bytes)) as cluster:
+        store = cluster.leader if writer == "leader" else cluster.followers[0]
+        stored, refused = {}, []
+        for key_bytes in range(59 << 10, 65 << 10, 64):
+            try:
+                store.set(b"k" * key_bytes, value)
+                stored = {b"k" * key_bytes: value}
+            except TooLarge:
+                refused.append(key_bytes)
+        assert stored
+        assert refused[-1] > 64 << 10
+        check_all_have(cluster, stored)
