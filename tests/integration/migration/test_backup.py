@@ -180,10 +180,10 @@ def test_without_a_token_only_an_endpoint_on_loopback_makes_backups(cluster, tmp
 
 
 def test_a_release_without_backups_is_named(cluster, tmp_path, monkeypatch):
-    def answer_as_201b816_does(*_):
+    def answer_as_5222c42_does(*_):
         raise HttpRefusal("there is no /v1/backup", http_code="not_found")
 
-    monkeypatch.setattr("tenure.admin.backup.send_backup", answer_as_201b816_does)
+    monkeypatch.setattr("tenure.admin.backup.send_backup", answer_as_5222c42_does)
     assert "stop a member and copy its directory" in back_up(cluster.leader, tmp_path / "backup", code=1)
 
 
