@@ -45,7 +45,8 @@ WORKERS ?= 4
 test: $(if $(OTHER),build,lint)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
 
-# What `test` leaves out for its length: all of it, or every N-th test, `make long SHARE=4`.
+# What `test` leaves out for its length: all of it, or one of six shares, `make long SHARE=6`. The hash of the tree chooses
+# which; `TENURE_SHARE=2 make long SHARE=6` runs the second.
 .PHONY: long
 SHARE ?= 1
 long: build
@@ -129,16 +130,28 @@ format: $(READY)
 
 # Instrumented copies of the compiled modules under build/, and tests against them with the sanitizer's library loaded first.
 SANITIZED_TESTS ?= $(wildcard tests/unit tests/integration)
-SANITIZED_BUILD = $(BIN)/python setup.py --quiet build --build-base build/$@ --build-lib build/$@/lib
+SANITIZED_BUILD = $(BIN)/python setup.py --quiet build --build-base build/$(1) --build-lib build/$(1)/lib
 SANITIZED_RUN = $(BIN)/python -m tests.sanitized --pytest-args="$(PYTEST_ARGS)"
 
-tsan: $(READY)
-	TENURE_SANITIZE=thread $(SANITIZED_BUILD)
+.PHONY: build-tsan build-asan
+build-tsan: $(READY)
+	TENURE_SANITIZE=thread $(call SANITIZED_BUILD,tsan)
+
+build-asan: $(READY)
+	TENURE_SANITIZE=address $(call SANITIZED_BUILD,asan)
+
+tsan: build-tsan
 	$(SANITIZED_RUN) thread $(SANITIZED_TESTS)
 
-asan: $(READY)
-	TENURE_SANITIZE=address $(SANITIZED_BUILD)
+asan: build-asan
 	$(SANITIZED_RUN) address $(SANITIZED_TESTS)
+
+# All that CI leaves out, or some parts of it: `make release-check PARTS="long tsan"`. `PARTS=table` runs nothing. It ends with a
+# table of what ran and what was skipped; the logs are in build/release-check.
+.PHONY: release-check
+PARTS ?=
+release-check: $(READY)
+	$(BIN)/python -m tests.release_check $(PARTS)
 
 # Coverage-guided fuzzing, a minute for each target; needs clang. `make fuzz FUZZ_SECONDS=600 TARGET=resp`, and for an input that
 # was found, `make fuzz TARGET=resp FUZZ_INPUT=path`. See docs/fuzzing.md.

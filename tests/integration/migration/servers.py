@@ -1,7 +1,7 @@
 """Real Redis and Valkey servers, and the commands of tenure as processes.
 
 The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further programs, separated by colons, for the
-long tests; conda-forge has `redis-server` and `valkey-server`.
+long tests; `make release-check` uses it for Redis 8 and Valkey.
 """
 
 from __future__ import annotations
@@ -19,11 +19,12 @@ from tests.integration.redis.cluster import wait_until
 from tests.integration.redis.peers import lacking
 from tests.ports import free_port
 
+OTHER = [pytest.mark.long, pytest.mark.other_server]
 OTHER_PROGRAMS = [
-    pytest.param(program, marks=pytest.mark.long, id="-".join(program.split("/")[-3::2]))
+    pytest.param(program, marks=OTHER, id="-".join(program.split("/")[-3::2]))
     for program in os.environ.get("TENURE_REDIS_SERVERS", "").split(":")
     if program
-] or [pytest.param("", marks=[pytest.mark.long, pytest.mark.skip(reason="needs TENURE_REDIS_SERVERS")])]
+] or [pytest.param("", marks=[*OTHER, pytest.mark.skip(reason="needs TENURE_REDIS_SERVERS")])]
 PROGRAMS = ["redis-server", *OTHER_PROGRAMS]
 
 

@@ -1,0 +1,78 @@
+"""What the release check runs. A part is a list of steps, and each step is one row of the table."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass, field
+
+from tests.faults.previous import releases
+from tests.release_check.programs import REDIS_8, VALKEY, Program, python
+
+PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
+PYTEST = (sys.executable, "-m", "pytest")
+MAKE = ("make", "--no-print-directory")
+INTERPRETERS = ("3.11", "3.12", "3.13", "3.14", "3.14t")
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    command: tuple[str, ...]
+    build: str | None = "build"  # the target of the Makefile that compiles what the step runs
+    program: Program | None = None
+    variables: dict[str, str] = field(default_factory=dict)
+    left_out: str = ""  # what the row does not cover, and why
+
+
+def long() -> list[Step]:
+    """The tests that need another build or server are left to the parts that have it."""
+    elsewhere = "--ignore tests/faults/test_mixed_versions.py --ignore tests/faults/test_first_version.py"
+    arguments = f"PYTEST_ARGS={elsewhere} -m 'not other_server'"
+    return [Step("all shares", (*MAKE, "--old-file=build", "long", "SHARE=1", arguments))]
+
+
+def mixed() -> list[Step]:
+    """Members of the first release cannot run beside later ones, so they are converted. All others can."""
+    first, *later = releases()
+    converted = (*PYTEST, "tests/faults/test_first_version.py")
+    beside = (*PYTEST, "tests/faults/test_mixed_versions.py")
+    return [
+        Step(f"upgrade from {first}", converted, variables={"TENURE_FAULTS_ROUNDS": "2"}),
+        *(Step(f"beside {release}", beside, variables={"TENURE_FAULTS_PREVIOUS": release}) for release in later),
+    ]
+
+
+def sanitized(target: str) -> list[Step]:
+    """Instrumented tests compute more than others, so there are fewer workers than in `make test`."""
+    arguments = "PYTEST_ARGS=--short -n 3 --dist loadfile --no-loadscope-reorder"
+    left_out = f"the long tests, for their length; `make {target}` has them"
+    return [Step("unit and integration tests", (*MAKE, target, arguments), f"build-{target}", left_out=left_out)]
+
+
+def wheels() -> list[Step]:
+    command = (sys.executable, "-m", "tests.wheels")
+    return [
+        *(Step(f"Python {version}", (*command, PROGRAM), None, python(version)) for version in INTERPRETERS),
+        Step("client", (*command, "client"), None),
+    ]
+
+
+def server(program: Program) -> list[Step]:
+    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-m", "other_server", "tests/integration/migration")
+    variables = {"TENURE_REDIS_SERVERS": PROGRAM}
+    left_out = (
+        "the comparison of replies, since tenure answers as Redis 7.0 and lacks later commands and TTLs of fields"
+    )
+    return [Step("import and export", command, program=program, variables=variables, left_out=left_out)]
+
+
+def parts() -> dict[str, list[Step]]:
+    return {
+        "long": long(),
+        "mixed": mixed(),
+        "tsan": sanitized("tsan"),
+        "asan": sanitized("asan"),
+        "wheels": wheels(),
+        "redis8": server(REDIS_8),
+        "valkey": server(VALKEY),
+    }

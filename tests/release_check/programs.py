@@ -1,0 +1,85 @@
+"""Finds the interpreters and servers that the release check needs, and installs those that are missing.
+
+A program on PATH is taken if it runs there and is the right version: a name alone may be a stub of a version manager.
+Otherwise micromamba installs it from conda-forge into an environment of its own below `build/programs`, or below the
+folder that TENURE_PROGRAMS names.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.tree import ROOT
+from tests.turns import one_at_a_time
+
+# The wheels are compiled against the headers, and tested in environments that pip fills.
+DESCRIBE_PYTHON = """
+import ensurepip, os, sys, sysconfig
+assert os.path.exists(os.path.join(sysconfig.get_path("include"), "Python.h"))
+print("%d.%d%s" % (*sys.version_info[:2], "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""))
+"""
+INSTALL_S = 900
+
+
+class Missing(Exception):
+    """A program cannot be had on this machine. The message says why."""
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str  # also of its environment
+    command: str
+    package: str
+    arguments: tuple[str, ...]  # that make it print its version
+    version: str  # a pattern for what it prints
+
+    def runs_at(self, path: str | Path) -> bool:
+        try:
+            ran = subprocess.run([path, *self.arguments], capture_output=True, text=True, timeout=60, check=True)
+        except (OSError, subprocess.SubprocessError):
+            return False
+        return re.search(self.version, ran.stdout) is not None
+
+
+def python(version: str) -> Program:
+    package = f"python-freethreading={version[:-1]}" if version.endswith("t") else f"python={version}"
+    return Program(f"python{version}", f"python{version}", package, ("-c", DESCRIBE_PYTHON), f"^{re.escape(version)}$")
+
+
+REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
+VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
+
+
+def locate(program: Program) -> Path:
+    """The path of a copy that runs. Raises `Missing` if there is none and none can be installed."""
+    if (found := shutil.which(program.command)) and program.runs_at(found):
+        return Path(found)
+    folder = Path(os.environ.get("TENURE_PROGRAMS") or ROOT / "build" / "programs").resolve()
+    folder.mkdir(parents=True, exist_ok=True)
+    path = folder / program.name / "bin" / program.command
+    with one_at_a_time(folder / f"{program.name}.lock"):
+        if not program.runs_at(path):
+            install(program, folder / program.name)
+            if not program.runs_at(path):
+                raise Missing(f"{program.package} was installed, but {path} does not run or has another version")
+    return path
+
+
+def install(program: Program, environment: Path) -> None:
+    if shutil.which("micromamba") is None:
+        raise Missing(f"no {program.command} for {program.package} runs from PATH, and micromamba is not installed")
+    print(f"installing {program.package} into {environment}", flush=True)
+    command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(environment)]
+    command += ["--override-channels", "--channel", "conda-forge", program.package]
+    try:
+        subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True)
+    except subprocess.CalledProcessError as error:
+        last_line = error.stderr.strip().rpartition("\n")[2].strip()
+        raise Missing(f"micromamba could not install {program.package}: {last_line}") from None
+    except subprocess.TimeoutExpired:
+        raise Missing(f"micromamba did not install {program.package} within {INSTALL_S} s") from None
