@@ -30,7 +30,7 @@ def fast_enough(condition: object, otherwise: str) -> None:
 
 def took_less(took_s: float, limit_s: float) -> None:
     """An upper bound on elapsed time, as `fast_enough`."""
-    fast_enough(took_s < limit_s, f"it took {took_s:.3f} s, and the limit is {limit_s:g} s")
+    fast_enough(took_s < limit_s, f"it took {took_s:.4g} s, and the limit is {limit_s:g} s")
 
 
 @contextmanager

@@ -12,6 +12,7 @@ EXITING = 0x4  # PF_EXITING, among the kernel's flags of a thread
 class Thread(NamedTuple):
     name: str
     state: str  # as `ps` shows it
+    id: int
 
 
 def threads_of(process: int | str = "self") -> list[Thread]:
@@ -22,5 +23,5 @@ def threads_of(process: int | str = "self") -> list[Thread]:
             name, _, rest = (task / "stat").read_text().partition("(")[2].rpartition(")")
             fields = rest.split()
             if not int(fields[6]) & EXITING:
-                found.append(Thread(name, fields[0]))
+                found.append(Thread(name, fields[0], int(task.name)))
     return found

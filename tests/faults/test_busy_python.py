@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from tests.faults.clients import Book, Connection
 from tests.faults.cluster import Cluster, judge
+from tests.slowness import fast_enough, took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 
@@ -106,8 +107,8 @@ class Probe:
         )
         assert not self.wrong
         assert not control.wrong
-        assert len(ordered) >= least
-        assert p99 < max(PROBE_P99_S, 2 * control.p99_s())
+        fast_enough(len(ordered) >= least, "too few reads were answered")
+        took_less(p99, max(PROBE_P99_S, 2 * control.p99_s()))
 
 
 @contextlib.contextmanager
@@ -180,6 +181,6 @@ def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, 
                 time.sleep(0.002)
         cluster.resume(stopped)
         print(f"{count} writes, the slowest took {slowest_s * 1e3:.1f} ms")
-        assert slowest_s < 0.5
+        took_less(slowest_s, 0.5)
         assert numbers(cluster)[leader] == before[leader]
         judge(cluster, book)

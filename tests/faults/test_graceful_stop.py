@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge
+from tests.slowness import took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 
@@ -32,7 +33,7 @@ def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long:
                 began_ns = time.monotonic_ns()
                 took_s = cluster.terminate(leader)
                 load.wait_for_writes(50)
-                assert took_s < 2.5, f"the stop took {took_s:.2f} s"
+                took_less(took_s, 2.5)
                 answers = [ret_ns for _, ret_ns in load.acknowledged() if ret_ns > began_ns - 500_000_000]
                 gaps.append(max(later - earlier for earlier, later in pairwise(answers)) / 1e9)
                 cluster.start(leader)
@@ -41,5 +42,5 @@ def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long:
             f"gaps {[f'{gap:.3f}' for gap in sorted(gaps)]} s, slowest call {slowest_s:.3f} s, refusals {load.codes()}"
         )
         judge(cluster, book)
-    assert sorted(gaps)[math.ceil(len(gaps) * 0.99) - 1] < TIMEOUT_S / 2
-    assert slowest_s < TIMEOUT_S
+    took_less(sorted(gaps)[math.ceil(len(gaps) * 0.99) - 1], TIMEOUT_S / 2)
+    took_less(slowest_s, TIMEOUT_S)

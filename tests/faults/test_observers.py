@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 from tests.integration.coordinator.serializability import Transaction, judge
 from tests.ports import free_addresses
+from tests.slowness import fast_enough
 
 MEMBERS = (1, 2, 3)
 READY_S = 30.0
@@ -173,9 +174,11 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
     assert judge_watching(diaries) is None
     assert judge_locks(diaries, services.pauses) is None
     assert judge_transactions(diaries) is None
-    assert sum("done" in event for diary in diaries.values() for event in diary) > 100
-    assert sum("took" in event for event in diaries[1]) > 5
-    assert sum("change" in event for event in diaries[1]) > 100
+    fast_enough(
+        sum("done" in event for diary in diaries.values() for event in diary) > 100, "too few transactions were done"
+    )
+    fast_enough(sum("took" in event for event in diaries[1]) > 5, "the lock was taken too rarely")
+    fast_enough(sum("change" in event for event in diaries[1]) > 100, "too few changes were made")
 
 
 def test_the_judges_find_what_was_planted() -> None:

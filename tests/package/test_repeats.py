@@ -101,7 +101,7 @@ def test_a_test_for_which_the_machine_was_too_slow_is_repeated_and_listed(tmp_pa
 def test_too_slow_twice_is_a_failure(tmp_path):
     status, output, attempts = run(tmp_path, "took_less(2, 1)", "-n", "1", always=True)
     assert (status, attempts) == (1, 2), output
-    assert "it took 2.000 s, and the limit is 1 s" in output
+    assert "it took 2 s, and the limit is 1 s" in output
 
 
 def test_a_repeat_does_not_make_up_for_a_fixture_that_found_a_wrong_result(tmp_path):

@@ -11,6 +11,7 @@ import time
 from statistics import median
 
 import pytest
+from tests.slowness import took_less
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.alone]
 
@@ -57,7 +58,7 @@ def findings(short_run):
 
 
 def test_it_ends_in_time(short_run):
-    assert short_run[2] < 45
+    took_less(short_run[2], 45)
 
 
 def test_every_finding_has_the_promised_shape(findings):

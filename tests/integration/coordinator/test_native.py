@@ -10,6 +10,7 @@ from statistics import median
 
 import pytest
 from tests.ports import free_addresses
+from tests.slowness import fast_enough
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -106,7 +107,7 @@ def test_a_lease_read_costs_less_than_a_clock_call(cluster):
         ours = loop_ns(read, 400)
         ratios.append(ours / loop_ns(clock, 400))
     assert coordinator.try_lease_read() is not None
-    assert median(ratios) <= 0.9, f"{median(ratios):.3f}"
+    fast_enough(median(ratios) <= 0.9, f"a lease read cost {median(ratios):.3f} clock calls")
 
 
 def test_a_follower_answers_a_lease_read_by_a_quorum(cluster):

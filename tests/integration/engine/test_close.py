@@ -185,9 +185,9 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
 
 
 def test_no_thread_and_no_descriptor_is_left(clusters):
-    def count():
+    def in_use():
         gc.collect()
-        return len(threads_of()), len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        return {thread.id for thread in threads_of()}, len(os.listdir("/proc/self/fd"))  # noqa: PTH208
 
     def round_trip():
         cluster = clusters(3)
@@ -195,10 +195,12 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
         cluster.close()
 
     round_trip()
-    before = count()
+    threads_before, descriptors_before = in_use()
     for _ in range(3):
         round_trip()
-    assert count() == before
+    threads, descriptors = in_use()
+    assert threads <= threads_before  # a thread of an earlier test may end meanwhile
+    assert descriptors == descriptors_before
 
 
 # ------------------------------------------------------------------------------------------------------- processes

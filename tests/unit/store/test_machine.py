@@ -160,7 +160,7 @@ def test_a_read_costs_a_few_clock_readings(group):
         group.call(b"SET", b"key:%d" % i, b"x" * 64)
     get, key = group.machine.get, b"key:5000"
     turns = [_loop_ns(get, key) / _loop_ns(time.clock_gettime_ns, time.CLOCK_MONOTONIC) for _ in range(21)]
-    assert statistics.median(turns) < 3, turns
+    fast_enough(statistics.median(turns) < 3, f"a read cost this many clock readings: {turns}")
 
 
 def _loop_ns(get, key) -> float:

@@ -13,6 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from tests.slowness import took_less
 
 from tenure._dev.tree_stress import VersionedMap
 from tenure._redis.codec import encode
@@ -178,7 +179,7 @@ def test_no_step_is_long_after_a_million_keys_were_dropped():
         assert len(steps) > 100
         longest.append(max(steps))
     print(f"the longest of {len(steps)} steps takes {min(longest) / 1000:.0f} us of processor time")
-    assert min(longest) < LONGEST_STEP_NS
+    took_less(min(longest) / 1e9, LONGEST_STEP_NS / 1e9)
 
 
 # ----------------------------------------------------------------------- in a process whose memory nothing else moves

@@ -8,6 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.slowness import took_less
 
 from tenure._dev.tree_stress import NumberQueue, VersionedMap
 
@@ -185,7 +186,7 @@ def test_no_step_is_long_after_a_reader_let_go(reader):
             index += 1
         longest.append(max(steps))
     print(f"the longest of {len(steps)} steps takes {min(longest) / 1000:.0f} us of processor time")
-    assert min(longest) < LONGEST_STEP_NS
+    took_less(min(longest) / 1e9, LONGEST_STEP_NS / 1e9)
 
 
 def test_a_pinned_root_outlives_a_commit_that_keeps_the_version():
