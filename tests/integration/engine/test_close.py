@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.ports import free_addresses
+from tests.slowness import took_less
 from tests.threads import threads_of
 
 import tenure
@@ -91,7 +92,7 @@ def test_closing_under_load_answers_every_caller(three, graceful):
     for thread in threads:
         thread.join(5)
     assert not any(thread.is_alive() for thread in threads)
-    assert took < 3.0
+    took_less(took, 3.0)
     assert len(ends) == 12
     allowed = (errors.Closed, errors.NotLeader, errors.OutcomeUnknown)
     assert all(isinstance(end, allowed) for end in ends), ends
@@ -154,7 +155,7 @@ def test_a_machine_that_hangs_does_not_hang_the_end(one):
         time.sleep(0.005)
     began = time.monotonic()
     engine.close(timeout=0.3)
-    assert time.monotonic() - began < 3.0
+    took_less(time.monotonic() - began, 3.0)
     writer.join(2)
     assert len(ends) == 1
     machine.gate.set()
@@ -184,9 +185,9 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
 
 
 def test_no_thread_and_no_descriptor_is_left(clusters):
-    def count():
+    def in_use():
         gc.collect()
-        return len(threads_of()), len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        return {thread.id for thread in threads_of()}, len(os.listdir("/proc/self/fd"))  # noqa: PTH208
 
     def round_trip():
         cluster = clusters(3)
@@ -194,10 +195,12 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
         cluster.close()
 
     round_trip()
-    before = count()
+    threads_before, descriptors_before = in_use()
     for _ in range(3):
         round_trip()
-    assert count() == before
+    threads, descriptors = in_use()
+    assert threads <= threads_before  # a thread of an earlier test may end meanwhile
+    assert descriptors == descriptors_before
 
 
 # ------------------------------------------------------------------------------------------------------- processes
