@@ -11,7 +11,7 @@ from tenure._bench.results import Shape
 
 CAPTION = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
-    "A lease read checks the lease, and ReadIndex asks a majority. `get` does one of the two, and then reads a key.\n"
+    "A lease read checks the lease, and ReadIndex asks a majority. A get does one of the two, and then reads a key.\n"
     "A sample is one round of pytest-benchmark: below a microsecond, the mean of many calls."
 )
 
@@ -35,4 +35,4 @@ def pytest_benchmark_update_json(config: pytest.Config, benchmarks: list) -> Non
     if shapes and (file := config.getoption("benchmark_json")):
         picture = Path(file if isinstance(file, Path) else file.name).with_suffix(".png")
         write_png(shapes, picture, CAPTION)
-        config.pluginmanager.get_plugin("terminalreporter").write_line(f"Drew the distributions in: {picture}")
+        config.pluginmanager.get_plugin("terminalreporter").write_line(f"\nDrew the distributions in: {picture}")

@@ -21,11 +21,13 @@ from tenure.engine.ports import reserved_ports
 PAYLOAD = 64
 KEY, VALUE = b"flag", b"v" * PAYLOAD
 LIMIT_S = 30
+# Without a warm-up, a slow first call makes pytest-benchmark time single calls, and its own timer with them.
+READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
 
 
 def read(label: str):
     """Puts a case into the table of reads, and under this label into the plot."""
-    return lambda case: pytest.mark.benchmark(group="reads")(pytest.mark.plotted(label)(case))
+    return lambda case: READS(pytest.mark.plotted(label)(case))
 
 
 @pytest.fixture(scope="module")
@@ -114,17 +116,17 @@ def test_get_on_a_follower(benchmark, follower):
     assert benchmark(follower.coordinator.kv.get, KEY) == VALUE
 
 
-@pytest.mark.benchmark(group="reads")
+@READS
 def test_get_with_max_age_on_a_follower(benchmark, follower):
     assert benchmark(follower.coordinator.kv.get, KEY, max_age=0.5) == VALUE
 
 
-@pytest.mark.benchmark(group="reads")
+@READS
 def test_clock_reading(benchmark):
     assert benchmark(time.monotonic_ns) > 0
 
 
-@pytest.mark.benchmark(group="reads")
+@READS
 def test_skeleton_of_read_index(benchmark, bare):
     assert len(benchmark(bare.measure, READ, 1)) == 1
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import time
+import timeit
 from array import array
 from functools import partial
 from statistics import median
@@ -105,9 +106,9 @@ class LiveMember:
     def c_interface_rounds(self, rounds: int, count: int) -> tuple[float, float]:
         """Median nanoseconds of a read through the C interface and of `kv.get`, alternating."""
         store = self.coordinator.kv
-        get = partial(store.get, b"flag")
-        found = [(load.get_loop_ns(store, b"flag", count) / count, call_ns(get, count)) for _ in range(rounds)]
-        return median(compiled for compiled, _ in found), median(python for _, python in found)
+        get = timeit.Timer("get(b'flag')", globals={"get": store.get})  # a `partial` would flatter the ratio
+        found = [(load.get_loop_ns(store, b"flag", count), get.timeit(count) * 1e9) for _ in range(rounds)]
+        return median(compiled for compiled, _ in found) / count, median(python for _, python in found) / count
 
     def follower_gets(self, count: int) -> tuple[array[int], float]:
         """Nanoseconds of each of `count` plain reads, and the mean of reads with `max_age`."""

@@ -104,12 +104,14 @@ def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> 
     except ModuleNotFoundError as error:
         raise MissingMatplotlib("the picture needs the extra `bench`: pip install matplotlib") from error
     low, high = decades(shapes)
-    figure = Figure(figsize=(11, 8.2), dpi=150, facecolor="white")
+    rows = max(3, len(shapes)) / 3  # each needs the same height for its labels
+    taller = (1.25 * rows + 1) / 2.25
+    figure = Figure(figsize=(11, 8.2 * taller), dpi=150, facecolor="white")
     FigureCanvasAgg(figure)
-    upper, lower = figure.subplots(2, 1, gridspec_kw={"height_ratios": [1.25, 1], "hspace": 0.3})
-    figure.subplots_adjust(left=0.135, right=0.965, top=0.85, bottom=0.065)
-    figure.text(0.03, 0.955, "How long a call takes", fontsize=17, fontweight="bold", color=INK)
-    figure.text(0.03, 0.925, subtitle(), fontsize=10, color=MUTED)
+    upper, lower = figure.subplots(2, 1, gridspec_kw={"height_ratios": [1.25 * rows, 1], "hspace": 0.3 / taller})
+    figure.subplots_adjust(left=0.135, right=0.965, top=1 - 0.15 / taller, bottom=0.065 / taller)
+    figure.text(0.03, 1 - 0.045 / taller, "How long a call takes", fontsize=17, fontweight="bold", color=INK)
+    figure.text(0.03, 1 - 0.075 / taller, subtitle(), fontsize=10, color=MUTED)
     draw_densities(upper, shapes, low, high, caption)
     draw_tails(lower, shapes, low, high)
     figure.savefig(path)
@@ -172,6 +174,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
 
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     most = 0.0
+    labels: list[tuple[float, float]] = []  # where they are, both in powers of ten
     for shape, colour in zip(shapes, COLOURS, strict=False):
         for values, style, width, ink, name in (
             (shape.bare, (0, (4, 2)), 1.2, BARE_COLOUR, None),
@@ -183,8 +186,12 @@ def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
             x = [-math.log10(1 - fraction) for fraction, _ in points]
             axes.plot(x, [value for _, value in points], color=ink, linewidth=width, linestyle=style)
             if name:
+                height, line = math.log10(points[-1][1]), (high - low) * 0.06
+                while any(abs(x[-1] - left) < 0.8 and abs(height - other) < line for left, other in labels):
+                    height += line / 4
+                labels.append((x[-1], height))
                 axes.annotate(
-                    name, (x[-1], points[-1][1]), xytext=(5, 0), textcoords="offset points", va="center",
+                    name, (x[-1], 10**height), xytext=(5, 0), textcoords="offset points", va="center",
                     fontsize=9.5, fontweight="bold", color=colour,
                 )  # fmt: skip
             most = max(most, x[-1])
