@@ -42,7 +42,8 @@ cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcep
 cdef inline int64_t copy_value(
         const char* base, const Shared* shared, const ReaderSlot* pin, Key key, char* buffer, size_t capacity) noexcept nogil:
     """The result counts only if `pin` is still intact afterwards (A6)."""
-    cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))    # seq_cst: see slots_take
+    # seq_cst: see slots_take
+    cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
     cdef const Item* item = tree_find(base, root.databases[0].keys, key)
     if item == NULL:
         return TENURE_MISSING

@@ -90,31 +90,28 @@ class LiveMember:
         return self.engine.status().applied_index, self.machine.state_hash
 
     def lease_rounds(self, rounds: int, count: int) -> list[float]:
-        """Median nanoseconds of `try_lease_read`, `lease_read`, `kv.get` and `time.monotonic_ns`, in turn."""
-        coordinator = self.coordinator
-        coordinator.kv.set(b"flag", b"on")
-        get = partial(coordinator.kv.get, b"flag")
-        calls: list[Callable[[], object]] = [coordinator.try_lease_read, coordinator.lease_read, get, time.monotonic_ns]
-        found: list[list[float]] = [[] for _ in calls]
-        for _ in range(rounds):
-            for call, into in zip(calls, found, strict=True):
-                into.append(call_ns(call, count))
+        """Median nanoseconds of `try_lease_read`, `lease_read`, `kv.get`, the same in C, and `time.monotonic_ns`."""
+        coordinator, store = self.coordinator, self.coordinator.kv
+        store.set(b"flag", b"on")
+        get = timeit.Timer("get(b'flag')", globals={"get": store.get})  # a `partial` would add its own cost
+        candidates: list[Callable[[], float]] = [
+            lambda: call_ns(coordinator.try_lease_read, count),
+            lambda: call_ns(coordinator.lease_read, count),
+            lambda: get.timeit(count) * 1e9 / count,
+            lambda: load.get_loop_ns(store, b"flag", count) / count,
+            lambda: call_ns(time.monotonic_ns, count),
+        ]
+        found = [[candidate() for candidate in candidates] for _ in range(rounds)]
         if self.engine.try_lease_read() is None:
             raise RuntimeError("the lease lapsed while it was measured")
-        return [median(each) for each in found]
-
-    def c_interface_rounds(self, rounds: int, count: int) -> tuple[float, float]:
-        """Median nanoseconds of a read through the C interface and of `kv.get`, alternating."""
-        store = self.coordinator.kv
-        get = timeit.Timer("get(b'flag')", globals={"get": store.get})  # a `partial` would flatter the ratio
-        found = [(load.get_loop_ns(store, b"flag", count), get.timeit(count) * 1e9) for _ in range(rounds)]
-        return median(compiled for compiled, _ in found) / count, median(python for _, python in found) / count
+        return [median(each) for each in zip(*found, strict=True)]
 
     def follower_gets(self, count: int) -> tuple[array[int], float]:
-        """Nanoseconds of each of `count` plain reads, and the mean of reads with `max_age`."""
-        get = partial(self.coordinator.kv.get, b"flag")
-        recent = partial(get, max_age=0.5)
-        return each_call_ns(get, count), median(call_ns(recent, count) for _ in range(11))
+        """Nanoseconds of each of `count` plain reads, and of a read with `max_age`."""
+        get = self.coordinator.kv.get
+        each = each_call_ns(partial(get, b"flag"), count)
+        recent_s = timeit.repeat("get(b'flag', max_age=0.5)", globals={"get": get}, number=count, repeat=11)
+        return each, median(recent_s) * 1e9 / count
 
     def lease_reads(self, count: int) -> array[int]:
         """Nanoseconds of each of `count` lease reads from Python."""

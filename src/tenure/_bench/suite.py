@@ -143,8 +143,8 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
-    """A lease read on the leader of a live cluster, from Python."""
-    fence, whole, get, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
+    """A lease read on the leader of a live cluster, and reads of a key under that lease."""
+    fence, whole, get, compiled, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
     each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
     for name, value, samples, note in (
         ("lease_read(), live leader", whole, summarize(each), "samples are single calls, a clock reading in each"),
@@ -166,13 +166,12 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     report.findings.append(
         Finding("kv.get(), live leader", get, "ns", monotonic, "time.monotonic_ns()", ratio_at_most(4.0))
     )
+    report.findings.append(Finding("read through the C interface", compiled, "ns", get, "kv.get()", ratio_at_most(0.6)))
     report.shapes.append(Shape("lease read", list(each)))
 
 
-def measure_other_reads(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Reads of a key through the C interface, and on a follower."""
-    compiled, get = live.on_leader("c_interface_rounds", effort.fence_rounds, 1_000)
-    yield Finding("read through the C interface", compiled, "ns", get, "kv.get()", ratio_at_most(0.6))
+def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
+    """Reads of a key on a follower, with and without `max_age`."""
     each, recent = live.on_follower("follower_gets", 10 * effort.reads)
     samples = summarize(each)
     yield Finding("kv.get(), follower, p50", samples.p50 / 1e3, "us", samples=samples)
@@ -377,7 +376,7 @@ def run(
             idle = measure_idle(live, effort)
             tell("lease reads", 0.28)
             measure_lease(live, effort, report)
-            report.findings.extend(measure_other_reads(live, effort))
+            report.findings.extend(measure_follower(live, effort))
             bare = BareCluster(Path(place), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))

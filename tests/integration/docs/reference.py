@@ -41,15 +41,15 @@ END = "<!-- until here -->\n"
 HEADLINES = {  # rows of the benchmarks, and what a newcomer calls them
     "kv.get(), live leader": "`get` on the leader",
     "read through the C interface": "the same through the [C interface](docs/c-interface.md)",
-    "lease_read(), live leader": "the lease check in it, which reads no key",
+    "lease_read(), live leader": "the lease check alone, which reads no key",
     "ReadIndex p50": "ReadIndex, which asks a majority instead, median",
     "kv.get(), follower, p50": "`get` on a follower, median",
     "kv.get(max_age=0.5), follower": "`get(max_age=0.5)` on a follower",
     "durable write p50": "a write by one client, median",
     "durable writes, 64 callers": "writes by 64 clients in the leader's process",
     "Redis GET, 50 clients": "Redis `GET` by 50 clients",
-    "leader killed, until the next write": "failover: from killing the leader to the next write, median",
 }
+FAILOVER = "leader killed, until the next write"
 MANY = 3  # an option that more commands have is shown once
 SIZES = {1 << 30: "GiB", 1 << 20: "MiB", 1 << 10: "KiB"}
 
@@ -65,8 +65,9 @@ def headline_figures() -> str:
     text = (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
     lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
     found = {cells[1]: cells[2:4] for cells in lines}
-    rows = ((meaning, *found[name]) for name, meaning in HEADLINES.items())
-    text = table(("", "tenure", "for comparison"), rows)
+    rows = [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
+    failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "")
+    text = table(("", "tenure", "for comparison"), [*rows, failover])
     return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")
 
 

@@ -39,3 +39,9 @@ def test_pages_that_the_code_names_exist() -> None:
     named = set(found.stdout.split()) - set(FORMER)
     assert len(named) > 10
     assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
+
+
+def test_no_page_installs_tenure_by_its_name_alone() -> None:
+    """It is not on PyPI, so pip would find nothing there, or a stranger's package."""
+    by_name = re.compile(r"tenure\[[a-z,]+\](?! @)|pip install ['\"]?tenure\b(?!\S* @)")
+    assert [page.name for page in PAGES if by_name.search(page.read_text(encoding="utf-8"))] == []
