@@ -28,7 +28,6 @@ import functools
 import gc
 import hashlib
 import multiprocessing
-import multiprocessing.connection
 import os
 import platform
 import re
@@ -341,6 +340,8 @@ def translate_sharing(work: list[Translation], context: Context, known: set[str]
     This process has one core. It lends that to one child at a time and sleeps meanwhile. Each further child needs one
     of the free `cores`. No process waits for a core, so the build goes on even if one was lost with a killed process.
     """
+    from multiprocessing.connection import wait
+
     if len(work) == 1:
         work[0].run(context)
         return
@@ -354,7 +355,7 @@ def translate_sharing(work: list[Translation], context: Context, known: set[str]
             running.append(multiprocessing.get_context("fork").Process(target=translate_sharing, args=arguments))
             running[-1].start()
             continue
-        multiprocessing.connection.wait([child.sentinel for child in running], POLL_S)
+        wait([child.sentinel for child in running], POLL_S)
         for child in [child for child in running if not child.is_alive()]:
             running.remove(child)
             failed = failed or child.exitcode != 0
