@@ -7,6 +7,10 @@ from tenure._storage.file_seam cimport (
     OPEN_CREATE, OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, file_close, file_open, file_read, file_write, path_join,
 )
 
+
+cdef extern from "tenure/_core/time_namespace.hpp" namespace "tenure" nogil:
+    int64_t clock_offset_ns() noexcept
+
 cdef enum:
     VERSION = 1
     BOOT_ID_BYTES = 36
@@ -14,8 +18,9 @@ cdef enum:
 cdef struct NoteHead:
     char magic[8]
     uint32_t version
-    uint32_t zero
-    char boot_id[40]
+    uint32_t offset_low         # of the writer's time namespace. Earlier releases leave both halves zero.
+    char boot_id[36]
+    uint32_t offset_high
 
 cdef struct Note:
     int64_t ahead_ns
@@ -23,12 +28,18 @@ cdef struct Note:
 
 
 cdef bint head_now(NoteHead* head) noexcept nogil:
-    """What a note of this boot begins with. False where the system does not name its boot."""
+    """What a note of this clock begins with. False where the system does not name its boot.
+
+    Another time namespace has another clock, so its note counts as that of another boot.
+    """
+    cdef uint64_t offset_ns = <uint64_t>clock_offset_ns()
     cdef size_t got = 0
     cdef int fd
     memset(head, 0, sizeof(NoteHead))
     memcpy(head.magic, b"tenureTM", 8)
     head.version = VERSION
+    head.offset_low = <uint32_t>offset_ns
+    head.offset_high = <uint32_t>(offset_ns >> 32)
     if file_open(b"/proc/sys/kernel/random/boot_id", OPEN_READ_ONLY, &fd) != 0:
         return False
     if file_read(fd, head.boot_id, BOOT_ID_BYTES, 0, &got) != 0:

@@ -4,10 +4,9 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 
-#include <cstdio>
-
 #include "tenure/_core/lease.hpp"
 #include "tenure/_core/posix.hpp"
+#include "tenure/_core/time_namespace.hpp"
 #include "tenure/_store/versions.hpp"
 
 namespace tenure {
@@ -70,16 +69,6 @@ inline void round_wake(Words* words) noexcept { syscall(SYS_futex, &words->round
 inline void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept {
     const timespec limit{0, static_cast<long>(limit_ns)};
     syscall(SYS_futex, &words->round, FUTEX_WAIT, round, &limit, nullptr, 0);
-}
-
-// By how much this process's time namespace shifts the lease clock; 0 if the kernel has no such namespaces.
-inline int64_t clock_offset_ns() noexcept {
-    long long seconds = 0, nanoseconds = 0;
-    if (FILE* file = std::fopen("/proc/self/timens_offsets", "re")) {
-        if (std::fscanf(file, "%*s %*s %*s %*s %lld %lld", &seconds, &nanoseconds) != 2) seconds = nanoseconds = 0;
-        std::fclose(file);
-    }
-    return seconds * 1000000000 + nanoseconds;
 }
 
 // The following return null or -1 and set errno when they fail. A forked child inherits none of the mappings (A2).

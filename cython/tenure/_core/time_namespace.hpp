@@ -1,0 +1,18 @@
+// Processes of one boot read the same lease clock only if their time namespaces shift it alike. Any thread.
+#pragma once
+#include <cstdint>
+#include <cstdio>
+
+namespace tenure {
+
+// By how much this process's time namespace shifts the lease clock; 0 if the kernel has no such namespaces.
+inline int64_t clock_offset_ns() noexcept {
+    long long seconds = 0, nanoseconds = 0;
+    if (FILE* file = std::fopen("/proc/self/timens_offsets", "re")) {
+        if (std::fscanf(file, "%*s %*s %*s %*s %lld %lld", &seconds, &nanoseconds) != 2) seconds = nanoseconds = 0;
+        std::fclose(file);
+    }
+    return seconds * 1000000000 + nanoseconds;
+}
+
+}  // namespace tenure
