@@ -559,6 +559,7 @@ faulty.sync = faulty_sync
 faulty.rename = faulty_rename
 faulty.unlink = faulty_unlink
 faulty.exists = faulty_exists
+faulty.has_lost_name = real.has_lost_name
 faulty.directory_sync = faulty_directory_sync
 faulty.directory_list = faulty_directory_list
 

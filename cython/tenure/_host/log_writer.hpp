@@ -14,6 +14,7 @@ struct Writer : Worker {
     std::atomic<uint64_t> jobs;
     std::atomic<int64_t> busy_since_ns;
     std::atomic<int64_t> pinned_by;
+    std::atomic<int32_t> idle_failure;
 };
 
 inline Writer* writer_new() noexcept { return new (std::nothrow) Writer{}; }

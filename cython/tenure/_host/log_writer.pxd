@@ -30,6 +30,7 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
         atomic[uint64_t] jobs
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
         atomic[int64_t] pinned_by       # the group that keeps the oldest of many segments, as 1 + its number; 0 = none does
+        atomic[int32_t] idle_failure    # a StorageCode that the writer has found while it had no job to report it with
         void* wal               # Wal*; touched by the writer's thread only
 
     Writer* writer_new() noexcept

@@ -2,7 +2,7 @@
 
 While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs:
 no timer, no tuning, and an idle disk never waits. A failed write or sync is never repeated: this job and all later ones come
-back with the code, and the loop fails their members.
+back with the code, and the loop fails their members. An idle writer checks once a second that its file still has its name.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -14,11 +14,12 @@ from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
 from tenure._host.worker cimport Worker, worker_start, worker_stop, worker_take_done
 from tenure._raft.types cimport entries_release
-from tenure._storage.error cimport STORAGE_OK
-from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_flush, wal_segments
+from tenure._storage.error cimport STORAGE_OK, STORAGE_REMOVED
+from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
     MOST_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
+    IDLE_CHECK_NS = 1000000000
 
 
 cdef void write_job_free(WriteJob* job) noexcept nogil:
@@ -50,6 +51,14 @@ cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 
 
+cdef void rest(Writer* writer) noexcept nogil:
+    """Sleep until there is a job. A member whose directory is gone must stop answering reads, too."""
+    cdef int64_t until_ns = clock_monotonic_ns() + IDLE_CHECK_NS
+    wakeup_wait(&writer.wakeup, until_ns)
+    if clock_monotonic_ns() >= until_ns and wal_check_name(<Wal*>writer.wal) == STORAGE_REMOVED:
+        writer.idle_failure.store(STORAGE_REMOVED, memory_order_relaxed)    # relaxed: the loop polls it, and it orders nothing
+
+
 cdef void* writer_body(void* argument) noexcept nogil:
     cdef Writer* writer = <Writer*><Worker*>argument
     cdef WriteJob* jobs[MAX_JOBS]
@@ -64,7 +73,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
                 if count == 0:
                     return NULL
             else:
-                wakeup_wait(&writer.wakeup, -1)
+                rest(writer)
                 continue
         # relaxed: a gauge that the loop reads to notice a disk that stalls
         writer.busy_since_ns.store(clock_monotonic_ns(), memory_order_relaxed)

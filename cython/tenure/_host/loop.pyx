@@ -196,8 +196,11 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     cdef int64_t now_ns = clock_now_ns()
     # relaxed: see the log writer
     cdef int64_t pinned_by = host.writer.pinned_by.load(memory_order_relaxed)
+    cdef int32_t failure = host.writer.idle_failure.load(memory_order_relaxed)
     cdef Replica* r
     cdef size_t i
+    if failure != OK:           # the other groups follow the first
+        member_fail(own_member(host), failure, OUTCOME_UNKNOWN)
     if host.replicas.size > 1:
         beat_together(host, count)
     for i in range(host.replicas.size):

@@ -16,6 +16,7 @@ cdef enum StorageCode:
     STORAGE_MISUSE = 209        # the caller's entries leave a gap, or are larger than a record: nothing was written
     STORAGE_DESCRIPTORS = 210   # this process, or this machine, may open no more files
     STORAGE_OLDER_FORMAT = 211  # written by an earlier tenure, in a format that this one no longer reads
+    STORAGE_REMOVED = 212       # the open log was deleted or moved, so no restart would find what is written to it
 
 cdef struct StorageError:
     int32_t code                # StorageCode

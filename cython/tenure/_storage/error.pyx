@@ -55,6 +55,8 @@ cdef object storage_exception(const StorageError* error):
         return MemoryError(f"no memory for the log of {path}")
     if error.code == STORAGE_BAD_DIRECTORY:
         return errors.StorageError(f"{path}: not a complete tenure data directory", path=path, errno=number)
+    if error.code == STORAGE_REMOVED:
+        return errors.StorageError(f"{path} was removed or moved while the log was open", path=path, errno=number)
     if error.code == STORAGE_MISUSE:
         return errors.InvalidArgument("entries must follow each other and the log, and fit a record")
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)

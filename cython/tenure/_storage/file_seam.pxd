@@ -35,6 +35,8 @@ cdef int file_sync(int fd) noexcept nogil
 cdef int file_rename(const char* old, const char* new) noexcept nogil
 cdef int file_unlink(const char* path) noexcept nogil               # a missing file is not an error
 cdef int file_exists(const char* path, bint* exists) noexcept nogil
+# Whether `path` certainly no longer names the open file. `inode` remembers the file between calls; it begins as 0.
+cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil
 cdef int directory_sync(const char* path) noexcept nogil
 cdef int directory_make(const char* path) noexcept nogil            # an existing directory is not an error
 # The directory's own name becomes durable, as far as the one above may be opened at all.
@@ -63,6 +65,7 @@ cdef struct FileHooks:
     int (*rename)(const char* old, const char* new) noexcept nogil
     int (*unlink)(const char* path) noexcept nogil
     int (*exists)(const char* path, bint* exists) noexcept nogil
+    bint (*has_lost_name)(int fd, const char* path, uint64_t* inode) noexcept nogil             # null: never
     int (*directory_sync)(const char* path) noexcept nogil
     int (*directory_list)(const char* path, Vec[FileName]* names) noexcept nogil
 

@@ -21,6 +21,7 @@ cdef extern from *:
     #include <dirent.h>
     #include <errno.h>
     #include <fcntl.h>
+    #include <stdint.h>
     #include <string.h>
     #include <sys/stat.h>
     #include <unistd.h>
@@ -48,6 +49,13 @@ cdef extern from *:
         if (fstat(fd, &found) != 0) return -1;
         *size = static_cast<unsigned long long>(found.st_size);
         return 0;
+    }
+    // Other errors say nothing about the name: a process that has dropped its privileges may be unable to look it up.
+    static int has_lost_name(int fd, const char* path, uint64_t* inode) noexcept {
+        struct stat found;
+        if (*inode == 0 && fstat(fd, &found) == 0) *inode = found.st_ino;
+        if (stat(path, &found) != 0) return errno == ENOENT || errno == ENOTDIR;
+        return *inode != 0 && found.st_ino != *inode;
     }
     """
     const int O_RDWR
@@ -83,6 +91,7 @@ cdef extern from *:
     int holds_lock(int fd, bint* locked) noexcept nogil
     void forget_errno() noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
+    bint has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil
 
 
 # ---- the system calls ----
@@ -200,6 +209,7 @@ production.sync = system_sync
 production.rename = system_rename
 production.unlink = system_unlink
 production.exists = system_exists
+production.has_lost_name = has_lost_name
 production.directory_sync = system_directory_sync
 production.directory_list = system_directory_list
 
@@ -244,6 +254,11 @@ cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil:
 
 cdef void file_close(int fd) noexcept nogil:
     table().close(fd)
+
+
+cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil:
+    cdef const FileHooks* hooks = table()
+    return hooks.has_lost_name != NULL and hooks.has_lost_name(fd, path, inode)
 
 
 cdef int file_size(int fd, uint64_t* size) noexcept nogil:

@@ -22,6 +22,8 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
 # One write and one fdatasync: all that was added is durable when it returns STORAGE_OK. After any other answer the log is
 # dead: every later call answers the same.
 cdef int wal_flush(Wal* wal) noexcept nogil
+# Kills the log with STORAGE_REMOVED if its file has lost its name. Every flush does so by itself. Returns the log's code.
+cdef int wal_check_name(Wal* wal) noexcept nogil
 # Deletes the segments that no group needs any more; every flush that carried a snapshot does so by itself.
 cdef int wal_compact(Wal* wal) noexcept nogil
 # How many segments are there, and the group whose missing snapshot keeps the oldest (valid where there is more than one).

@@ -14,6 +14,9 @@ The end of each segment is a reserve. While the next segment cannot be made, bat
 and promises still persist, before and after a restart, and so do the snapshots by which segments can be deleted and
 room is made. A batch with entries stops the log with STORAGE_FULL, but its hard states are still written to the reserve.
 
+**A removed directory.** A deleted file can still be written and synced. So each flush ends with a look at the file's name,
+which costs one `stat`.
+
 **Failure.** After the first failure the log is dead and every call answers the same: nothing is asked of the file again, and
 a sync that failed is never repeated. One thread at a time.
 """
@@ -32,12 +35,12 @@ from tenure._storage.directory cimport (
     Directory, directory_close, directory_identify, directory_mark_log, directory_open,
 )
 from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_FULL, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, StorageError, storage_code_of,
-    storage_error_set, storage_exception,
+    STORAGE_BAD_DIRECTORY, STORAGE_FULL, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, STORAGE_REMOVED, StorageError,
+    storage_code_of, storage_error_set, storage_exception,
 )
 from tenure._storage.file_seam cimport (
-    OPEN_CREATE, PATH_BYTES, directory_sync, file_close, file_open, file_preallocate, file_rename, file_sync, file_unlink,
-    file_write, path_join,
+    OPEN_CREATE, PATH_BYTES, directory_sync, file_close, file_has_lost_name, file_open, file_preallocate, file_rename, file_sync,
+    file_unlink, file_write, path_join,
 )
 from tenure._storage.format cimport (
     FORMAT_VERSION, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
@@ -264,6 +267,7 @@ cdef int turn_to(Wal* wal, const Wal* next) noexcept nogil:
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         file_close(wal.fd)
     wal.fd = next.fd
+    wal.inode = 0
     wal.sequence = next.sequence
     wal.salt = next.salt
     wal.capacity = next.capacity
@@ -511,6 +515,12 @@ cdef int write_batch(Wal* wal) noexcept nogil:
     return batch_write(wal, <BatchHeader*> wal.batch.data)
 
 
+cdef int wal_check_name(Wal* wal) noexcept nogil:
+    if wal.error.code == 0 and wal.fd >= 0 and file_has_lost_name(wal.fd, wal.path, &wal.inode):
+        return wal_fail(wal, STORAGE_REMOVED, 0, 0, wal.path)
+    return wal.error.code
+
+
 cdef int write_or_turn_over(Wal* wal) noexcept nogil:
     """The batch becomes durable, here or in a new segment. A code; the log is dead unless it is STORAGE_OK."""
     cdef int result
@@ -518,6 +528,8 @@ cdef int write_or_turn_over(Wal* wal) noexcept nogil:
     if fits(wal, segment_reserve(wal.capacity)):
         result = write_batch(wal)
         return STORAGE_OK if result == 0 else wal_fail_errno(wal, result, wal.tail, wal.path)
+    if wal_check_name(wal) != STORAGE_OK:       # the path may lead into another member's directory by now
+        return wal.error.code
     body.data = wal.batch.data + sizeof(BatchHeader)
     body.size = body.capacity = wal.batch.size - sizeof(BatchHeader)
     result = begin_segment(wal, &body, wal.record_count)
@@ -546,9 +558,8 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
         if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         wal.record_count += 1
-    result = write_or_turn_over(wal)
-    if result != STORAGE_OK:
-        return result
+    if write_or_turn_over(wal) != STORAGE_OK or wal_check_name(wal) != STORAGE_OK:
+        return wal.error.code
     if needed != wal.oldest_needed:
         wal.oldest_needed = needed
         result = delete_unneeded(wal)

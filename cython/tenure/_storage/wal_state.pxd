@@ -32,6 +32,7 @@ cdef struct Wal:
     StorageError error          # code 0 = alive
     int fd                      # the current segment
     char path[512]
+    uint64_t inode              # 0 = not looked up yet
     uint64_t sequence
     uint64_t salt
     uint64_t capacity

@@ -108,6 +108,7 @@ class Code(enum.IntEnum):
     STORAGE_MISUSE = 209
     STORAGE_DESCRIPTORS = 210
     STORAGE_OLDER_FORMAT = 211
+    STORAGE_REMOVED = 212
     STATE_MACHINE_RESTORE = 301
     STATE_MACHINE_BATCH = 302
 
@@ -138,6 +139,7 @@ FAILURES: Mapping[int, str] = {
     Code.STORAGE_BAD_DIRECTORY: StorageError.code,
     Code.STORAGE_MISUSE: "invariant",
     Code.STORAGE_DESCRIPTORS: "too_many_open_files",
+    Code.STORAGE_REMOVED: "directory_removed",
     Code.RAISED: "state_machine",
     Code.STATE_MACHINE_RESTORE: "state_machine_restore",
     Code.STATE_MACHINE_BATCH: "state_machine",
@@ -269,6 +271,8 @@ class Outcomes:
                     return command_raised(self._gauges())
                 if cause == FAILURES[Code.NEWER]:
                     return log_is_newer(self._gauges())
+                if cause == FAILURES[Code.STORAGE_REMOVED]:
+                    return directory_removed(self._gauges())
                 return MemberFailed(f"this member has stopped for good: {cause or 'closed'}", cause=cause)
             case Code.GIVEN_UP:
                 return given_up(call, self.because())
@@ -284,6 +288,8 @@ class Outcomes:
             return state_diverged(self._gauges())
         if code in (Code.RAISED, Code.STATE_MACHINE_BATCH):
             return command_raised(self._gauges())
+        if code == Code.STORAGE_REMOVED:
+            return directory_removed(self._gauges())
         if code in FAILURES:
             return MemberFailed(f"this member has stopped for good: {FAILURES[code]}", cause=FAILURES[code])
         if call is Call.WRITE:
@@ -302,6 +308,16 @@ def log_is_newer(_: Mapping[str, int]) -> MemberFailed:
         "this member has stopped for good: the log has a kind of change that this version of tenure does not know; "
         "its data is intact: start it with a newer version",
         cause=NewerFormat.code,
+    )
+
+
+def directory_removed(_: Mapping[str, int]) -> MemberFailed:
+    """The error of a member whose log is no longer in its directory."""
+    return MemberFailed(
+        "this member has stopped for good: its data directory was removed or moved while it ran. Stop the processes "
+        "that have it open, put it back or restore a backup, and start them again. A member of a larger group can "
+        "start with an empty directory instead",
+        cause=FAILURES[Code.STORAGE_REMOVED],
     )
 
 

@@ -13,7 +13,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure.engine.memory_limit import Room
-from tenure.engine.outcome import Code, command_raised, failure_name, log_is_newer, state_diverged
+from tenure.engine.outcome import Code, command_raised, directory_removed, failure_name, log_is_newer, state_diverged
 from tenure.engine.protocol import State
 
 if TYPE_CHECKING:
@@ -50,6 +50,7 @@ EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
     Code.DIVERGED: state_diverged,
     Code.RAISED: command_raised,
     Code.NEWER: log_is_newer,
+    Code.STORAGE_REMOVED: directory_removed,
 }
 
 

@@ -102,6 +102,14 @@ class SharedDirectory:
         self._socket.chmod(0o600)
         listener.listen(socket.SOMAXCONN)
 
+    def has_data(self) -> bool:
+        """Whether its path still leads to the files of a member."""
+        return (self.path / "identity").exists()
+
+    def has_socket(self) -> bool:
+        """Whether the socket's file exists. A cleaner of old files may have removed it."""
+        return self._socket.is_socket()
+
     def remove_socket(self) -> None:
         """Remove the socket's file, if possible."""
         with contextlib.suppress(OSError):

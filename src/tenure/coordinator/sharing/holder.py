@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import logging
 import os
 import select
 import socket
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 
 __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
 
+logger = logging.getLogger("tenure.sharing")
+
 # What attached processes may use of the engine.
 ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
 ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
@@ -53,6 +56,13 @@ ENGINE_CHANGES = {
 
 RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
 RETRY_S = 0.02
+SOCKET_CHECK_MS = 1000
+
+
+def new_listener() -> socket.socket:
+    listener = private(lambda: socket.socket(socket.AF_UNIX))
+    listener.setblocking(False)
+    return listener
 
 
 class Holder:
@@ -71,8 +81,8 @@ class Holder:
         with contextlib.ExitStack() as stack:
             stack.callback(claim.close)
             self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
-            self._listener = stack.enter_context(private(lambda: socket.socket(socket.AF_UNIX)))
-            self._listener.setblocking(False)
+            self._listener = new_listener()
+            stack.callback(lambda: self._listener.close())  # noqa: PLW0108 - it may have been replaced by then
             given = MemberArguments.from_plain(arguments)
             self.engine = self._open(given)
             stack.callback(self.engine.close, graceful=False)
@@ -108,13 +118,29 @@ class Holder:
         return self._exporter
 
     def _accept(self) -> None:
-        arrivals = select.poll()
-        arrivals.register(self._listener, select.POLLIN)
-        while arrivals.poll() and not self._closing and self._here[0]:  # a greenlet survives a fork
+        while not self._closing:
+            arrivals = select.poll()
+            arrivals.register(self._listener, select.POLLIN)
+            has_arrival = bool(arrivals.poll(SOCKET_CHECK_MS))
+            if not self._here[0]:  # a greenlet survives a fork
+                return
             try:
-                self.serve(private(lambda: self._listener.accept()[0]))
-            except OSError:  # out of descriptors
+                if has_arrival and not self._closing:
+                    self.serve(private(lambda: self._listener.accept()[0]))
+                elif not self._closing and not self._directory.has_socket():
+                    self._listen_again()
+            except OSError:  # out of descriptors, or the directory is gone too
                 time.sleep(RETRY_S)
+
+    def _listen_again(self) -> None:
+        """A socket can be bound only once, so a new one takes the place of the one that has lost its file."""
+        listener = new_listener()
+        try:
+            self._directory.listen(listener)
+            self._listener, listener = listener, self._listener
+        finally:
+            listener.close()
+        logger.warning("the socket in %s was removed, and has been made again", self._directory.path)
 
     def serve(self, connection: socket.socket) -> None:
         """Serve a connection in a new thread."""

@@ -23,7 +23,7 @@ from tenure.coordinator.sessions import REPEATED_S
 from tenure.coordinator.sharing.channels import NOT_SENT
 from tenure.coordinator.sharing.link import POLL_S, links_of_process
 from tenure.coordinator.sharing.messages import receive, send
-from tenure.engine.outcome import OK, Call, Code, Outcomes, given_up, is_transient, timed_out
+from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
 from tenure.engine.protocol import ProposalResult
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
@@ -284,6 +284,8 @@ class Attempts:
         failure, gauges = None, {}
         if code == Code.FAILED:
             with contextlib.suppress(OSError, TenureError):
+                if not self.link.directory.has_data():  # then the socket is gone too, and the holder cannot be asked
+                    failure = failure_name(Code.STORAGE_REMOVED)
                 status = ask_once(self.link, ("status", (), {}), ANSWER_S)
                 failure, gauges = status.failure, status.counters
         outcomes = Outcomes({}, self.link.welcome["max_unit_bytes"], lambda: failure, lambda: gauges)

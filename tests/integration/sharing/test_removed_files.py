@@ -1,0 +1,71 @@
+"""Files that are removed under a running member: by an operator, a deployment, or a cleaner of old files."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+from tests.integration.sharing.workers import OPEN, until
+
+import tenure
+from tenure.engine import State
+from tenure.errors import MemberFailed, OutcomeUnknown
+
+
+def empty(directory):
+    for path in directory.iterdir():
+        path.unlink()
+
+
+def move(directory):
+    directory.rename(directory.with_name("moved"))
+
+
+def replace_by_a_copy(directory):
+    move(directory)
+    shutil.copytree(directory.with_name("moved"), directory, ignore=shutil.ignore_patterns("member.sock"))
+
+
+def remove(directory):
+    """The member may write a file while the directory is emptied."""
+    until(lambda: shutil.rmtree(directory, ignore_errors=True) or not directory.exists())
+
+
+@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("harm", [remove, empty, move, replace_by_a_copy])
+def test_no_write_is_acknowledged_that_a_restart_would_not_find(tmp_path, harm, shared):
+    with tenure.open(tmp_path / "data", shared=shared) as store:
+        store["key"] = b"before"
+        harm(tmp_path / "data")
+        with pytest.raises((MemberFailed, OutcomeUnknown)):
+            store.set("key", b"after", timeout=5)
+        with pytest.raises(MemberFailed, match="directory was removed or moved") as raised:
+            store.get("key")
+        assert raised.value.cause == "directory_removed"
+
+
+def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
+    with tenure.open(tmp_path / "data") as store:
+        store["key"] = b"value"
+        remove(tmp_path / "data")
+        until(lambda: store.engine.state is State.FAILED)
+        assert store.engine.status().failure == "directory_removed"
+        with pytest.raises(MemberFailed):
+            store.get("key", max_age=1000)
+        until(lambda: "directory was removed or moved" in caplog.text)
+
+
+def test_a_moved_directory_has_all_that_was_acknowledged(tmp_path):
+    with tenure.open(tmp_path / "data") as store:
+        store["key"] = b"value"
+        move(tmp_path / "data")
+        until(lambda: store.engine.state is State.FAILED)
+    with tenure.open(tmp_path / "moved") as store:
+        assert store["key"] == b"value"
+
+
+def test_a_removed_socket_is_made_again(holder, worker, directory):
+    for _ in range(2):
+        (directory / "member.sock").unlink()
+        assert worker().do(OPEN) == holder.pid
+    assert (directory / "member.sock").stat().st_mode & 0o777 == 0o600
