@@ -61,10 +61,12 @@ def own_names(test: Callable[[Names], None]) -> Callable[[pytest.FixtureRequest,
         hosts = tmp_path / "hosts"
         hosts.write_text("")
         libraries = (os.environ.get("LD_PRELOAD"), LIBRARY)  # a sanitizer's must come first
+        variables = {"LD_PRELOAD": ":".join(filter(None, libraries)), HOSTS: str(hosts)}
+        variables["NSS_WRAPPER_DISABLE_DEEPBIND"] = "1"  # sanitizers refuse that way of loading the C library
         found = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:randomly", request.node.nodeid],
             cwd=request.config.rootpath,
-            env=os.environ | {"LD_PRELOAD": ":".join(filter(None, libraries)), HOSTS: str(hosts)},
+            env=os.environ | variables,
             capture_output=True,
             text=True,
             check=False,

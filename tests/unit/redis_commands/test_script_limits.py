@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import os
 import threading
 import time
 
@@ -204,7 +205,8 @@ def test_every_thread_has_interpreters_of_its_own(redis: RedisByHand):
 def test_functions_that_call_each_other_without_end_leave_the_thread_its_stack(recursion: str):
     script = f"local depth = 0 local function f() depth = depth + 1 return {recursion} end pcall(f) return depth"
     replies: list[bytes] = []
-    before = threading.stack_size(1 << 20)
+    # ThreadSanitizer keeps most of a megabyte of its own state on each thread's stack.
+    before = threading.stack_size(2 << 20 if os.environ.get("TENURE_SANITIZED") == "thread" else 1 << 20)
     try:
         thread = threading.Thread(target=lambda: replies.append(RedisByHand().call(b"EVAL", script.encode(), b"0")))
         thread.start()
