@@ -246,14 +246,12 @@ def test_over_a_slow_link_nothing_is_sent_over_and_over(linked):
     cluster = linked(max_message_bytes=1 << 20, segment_bytes=(2 << 20) + (64 << 10))
     leader, last = cluster.run_ahead(12_000, keys=KEYS, size=600)
     (*_, size) = [path.stat().st_size for path in sorted((cluster.folder / str(leader.member_id)).glob("snap-*"))]
-    cluster.link.bytes_per_s = 300_000
+    cluster.link.bytes_per_s = 200_000
     before = cluster.link.forwarded
     cluster.start(BEHIND)
     cluster.caught_up(last, timeout=60)
     assert counters(cluster.behind)["snapshots_installed"] == 1
-    # A piece that a starved link delays is requested again, and so is sent twice.
-    forwarded = cluster.link.forwarded - before
-    fast_enough(forwarded < 1.6 * size + 500_000, f"{forwarded} bytes were sent for a snapshot of {size}")
+    assert cluster.link.forwarded - before < 1.6 * size + 500_000
 
 
 def test_over_a_slow_link_the_log_is_sent_once(linked):

@@ -378,8 +378,9 @@ cdef void store_piece(
     job.piece.size = size
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # a piece that was requested twice took longer than the time since the last request
-        t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns // 2)
+        # A piece that was requested twice took longer than the time since the last request, and its second copy delays
+        # the next piece. So the timeout must shrink by less than the repetition has added, or every piece is sent twice.
+        t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns * 3 // 4)
         t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MOST_PATIENCE_NS)
     else:
         snapshot_job_free(job)
