@@ -94,6 +94,7 @@ def lines_of(text: str, start: str) -> list[str]:
     return [line.strip("#$ \n") for line in text.splitlines() if line.strip("#$ ").startswith(start)]
 
 
+@pytest.mark.uninstrumented  # bash cannot run with a sanitizer's library
 def test_the_certificate_of_the_manual_fits_every_name_of_the_manifest(tmp_path) -> None:
     """Strictly, as Python does it from 3.13 on."""
     manual, manifest_text = (DEPLOY.parent / "docs/security.md").read_text(), (DEPLOY / "kubernetes.yaml").read_text()

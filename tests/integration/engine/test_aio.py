@@ -174,14 +174,15 @@ def test_an_event_loop_that_ends_with_calls_under_way_harms_nothing(one):
 
     async def leave():
         tasks = [asyncio.ensure_future(engine.aio.propose(b"%d=x" % i)) for i in range(20)]
-        await asyncio.sleep(0.05)
+        while engine.status().last_index < before + 20:  # noqa: ASYNC110 - nothing reports that
+            await asyncio.sleep(0.01)
         assert not any(task.done() for task in tasks)
 
+    before = engine.status().last_index
     asyncio.run(leave())
     one.machines[1].gate.set()
-    engine.linearizable_read()
-    assert len(one.machines[1].values) == 20
     assert asyncio.run(engine.aio.propose(b"a=1")).value is None
+    assert len(one.machines[1].values) == 21
 
 
 def test_async_with_closes_without_blocking_the_loop(one):

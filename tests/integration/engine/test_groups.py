@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import time
 from typing import TYPE_CHECKING
@@ -23,6 +24,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 GROUPS = 8
+
+pytestmark = pytest.mark.xfail(
+    os.environ.get("TENURE_SANITIZED") == "thread",
+    reason="each group reserves 64 GiB of addresses, and ThreadSanitizer leaves too few for many groups",
+    raises=MemoryError,
+    strict=False,
+)
 
 
 def eventually(true: Callable[[], bool], limit_s: float = 20.0) -> None:

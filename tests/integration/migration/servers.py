@@ -56,7 +56,8 @@ def redis_server(program, directory, *options):
     log.write_text("")
     settings = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--logfile", str(log)]
     settings += ["--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes", "--hz", "100"]
-    with subprocess.Popen([program, *settings, *options], cwd=directory) as process:
+    environment = os.environ | {"LD_PRELOAD": ""}  # it forks for a dump, which a sanitizer's library may not survive
+    with subprocess.Popen([program, *settings, *options], cwd=directory, env=environment) as process:
         try:
             wait_until(lambda: "Ready to accept" in log.read_text() or process.poll() is not None)
             assert process.poll() is None, log.read_text()
