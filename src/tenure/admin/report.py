@@ -21,14 +21,15 @@ from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.sentences import LAPSE_REASONS
 from tenure.engine.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.native import NativeEngine
-from tenure.engine.protocol import State, healthy
+from tenure.engine.protocol import Notice, State, healthy
 from tenure.errors import TenureError
+from tenure.migration.unfinished import FINISH_IT, UNFINISHED, has_unfinished_import
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from tenure.coordinator.coordinator import Coordinator
-    from tenure.engine.protocol import Notice, PeerInfo
+    from tenure.engine.protocol import PeerInfo
 
 __all__ = ["MemberReport", "metrics_text"]
 
@@ -143,7 +144,7 @@ class MemberReport:
             "lease_remaining_ns": lease_remaining_ns,
             "lease_duration_ns": getattr(engine, "lease_duration_ns", 0),
             "failure": status.failure,
-            "notices": notices_json(status.notices),
+            "notices": notices_json((*status.notices, *self._import_notices())),
             "counters": dict(status.counters),
             "memory": {"resident_bytes": resident_bytes(), "limit_bytes": limit_bytes()},
         }
@@ -184,9 +185,16 @@ class MemberReport:
     def notices(self) -> list[dict[str, Any]]:
         """This member's current notices; none once it is closed."""
         try:
-            return notices_json(self.coordinator.engine.status().notices)
+            return notices_json((*self.coordinator.engine.status().notices, *self._import_notices()))
         except TenureError:
             return []
+
+    def _import_notices(self) -> tuple[Notice, ...]:
+        engine = self.coordinator.engine
+        with contextlib.suppress(TenureError):  # the member was closed during the request
+            if has_unfinished_import(engine):
+                return (Notice("unfinished_import", (engine.member_id,), f"{UNFINISHED}; {FINISH_IT}"),)
+        return ()
 
 
 def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:

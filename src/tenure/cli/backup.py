@@ -89,6 +89,7 @@ def restore(
 
 def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
     """What to print about the backup that `work` returns. A failure ends the process."""
+    from tenure.migration.unfinished import UNFINISHED
 
     def facts() -> dict[str, Any]:
         handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that partial files are removed
@@ -98,12 +99,15 @@ def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
             raise TenureError(str(error)) from error
         finally:
             signal.signal(signal.SIGTERM, handler)
+        if manifest.unfinished_import:
+            click.echo(f"tenure: warning: in this backup, {UNFINISHED}", err=True)
         snapshots = manifest.snapshots
         return {
             "cluster": manifest.cluster,
             "taken": manifest.taken,
             "index": snapshots[0][0],
             "groups": len(snapshots),
+            "unfinished_import": manifest.unfinished_import,
         }
 
     return ask(facts, as_json=as_json)

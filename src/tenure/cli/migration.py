@@ -103,7 +103,7 @@ def finish(report: Report, noun: str, *, check: bool) -> NoReturn:
         click.echo(f"not copied: {name}: {reason}")
     for name in report.different[:LISTED]:
         click.echo(f"different: {name}")
-    compared = f", {len(report.different)} different" if check else ""
+    compared = f", {len(report.different)} different" if check or report.different else ""
     click.echo(f"{report.copied} {noun} copied, {len(report.refused)} not copied{compared}")
     sys.exit(EXIT_DIFFERENT if report.refused or report.different else 0)
 

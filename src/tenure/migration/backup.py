@@ -28,6 +28,7 @@ from tenure.engine import roster as rosters
 from tenure.engine.cluster_name import cluster_uuid
 from tenure.errors import StorageError
 from tenure.migration.report import MigrationError
+from tenure.migration.unfinished import has_unfinished_import
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -52,6 +53,7 @@ class Manifest:
         taken: when the backup began, in ISO 8601.
         version: the version of tenure that made it.
         snapshots: the log index and the term of each group's snapshot.
+        unfinished_import: whether `tenure import --follow` was filling the store. Older releases do not record it.
     """
 
     id: str
@@ -59,6 +61,7 @@ class Manifest:
     taken: str
     version: str
     snapshots: list[tuple[int, int]]
+    unfinished_import: bool = False
 
 
 def snapshot_name(group: int, index: int, term: int) -> str:
@@ -77,8 +80,10 @@ class Backup:
         self._engine = engine
         self._taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         self._folder = SnapshotFolder(engine.directory, cluster_uuid(engine.cluster).bytes)
+        self._unfinished_import = False
         for group in engine.groups:
             group.linearizable_read(timeout=timeout_s)
+            self._unfinished_import |= has_unfinished_import(engine)
             group.take_snapshot(timeout=SNAPSHOT_S)
 
     def write(self, output: IO[bytes]) -> None:
@@ -90,8 +95,12 @@ class Backup:
                 with file, archive.open(snapshot_name(group, index, term), "w", force_zip64=True) as member:
                     shutil.copyfileobj(file, member, CHUNK_BYTES)
                 snapshots.append((index, term))
+            # An import may have begun or ended while the snapshots were taken, so the store is asked before and after.
+            unfinished = self._unfinished_import or has_unfinished_import(self._engine)
             # The manifest comes last, so an archive that a failure has cut short has none.
-            manifest = Manifest(secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots)
+            manifest = Manifest(
+                secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots, unfinished
+            )
             archive.writestr(MANIFEST, json.dumps({"format": FORMAT, **dataclasses.asdict(manifest)}))
 
     def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
@@ -128,7 +137,8 @@ def verify(file: IO[bytes], name: str, remedy: str = "copy it again, or use anot
                 with archive.open(snapshot_name(group, index, term)) as member:
                     while member.read(CHUNK_BYTES):
                         pass
-            return Manifest(found["id"], found["cluster"], found["taken"], found["version"], snapshots)
+            unfinished = bool(found.get("unfinished_import"))
+            return Manifest(found["id"], found["cluster"], found["taken"], found["version"], snapshots, unfinished)
     except DAMAGE as error:
         raise MigrationError(f"{name} is not an intact backup ({error}): {remedy}") from error
 

@@ -23,6 +23,7 @@ from tenure.migration.large_values import oversized, write_in_parts
 from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT, COPYING, FINISH_IT, UNFINISHED
 from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 TTL_TOLERANCE_MS = 2000
 FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
 AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
+REST_OF_IMPORT = "the rest of an import into the source"
+LEFT_OVER = "left by the unfinished import, and not in the source"
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
 
@@ -45,13 +48,47 @@ def copy_to_server(
         if server.major_version < 7:
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
+        if isinstance(origin, Server):
+            inspect_source(origin, copier.report)
+        if takes_over := server.has_unfinished_import():
+            take_over(server, replace=replace)
         copier.write(origin.entries(progress, "copying"))
         copier.load_libraries(origin.libraries())
         if isinstance(origin, DumpFile) and origin.metadata.get(b"aof-base") == b"1":
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
+        if takes_over:
+            finish_takeover(origin, server, progress, copier.report)
         if check:
             copier.compare(origin.entries(progress, "comparing"))
         return copier.report
+
+
+def inspect_source(source: Server, report: Report) -> None:
+    """Report what the source itself lacks. No comparison with the source could find that."""
+    if source.has_unfinished_import():
+        source.holds_ttls = True
+        report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; {FINISH_IT}"
+
+
+def take_over(target: Server, *, replace: bool) -> None:
+    """Begin to overwrite what an unfinished import has left in the target."""
+    if not replace:
+        raise MigrationError(
+            f"{target.name} is incomplete: {UNFINISHED}; {FINISH_IT}, or add --replace to overwrite what it has copied"
+        )
+    # The keys will be newer than the checkpoint, so an import that continued from it would apply writes twice.
+    target.call(b"SET", CHECKPOINT, COPYING)
+
+
+def finish_takeover(source: Server | DumpFile, target: Server, progress: Progress, report: Report) -> None:
+    """End the unfinished import. Keys that the source lacks are listed and kept, since this may be their only copy."""
+    target.release_ttls(progress)
+    wanted = {(entry.database, entry.key) for entry in source.entries(progress, "listing the source's keys")}
+    for database, keys in target.keys(progress, "looking for deleted keys"):
+        for entry in target.read(database, [key for key in keys if (database, key) not in wanted]):
+            if entry and not expiring(entry):
+                report.different.append(f"{label(database, entry.key)} ({LEFT_OVER})")
+    target.call(b"DEL", CHECKPOINT)
 
 
 def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, check: bool) -> Report:
@@ -59,6 +96,7 @@ def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, 
     with connected(source) as server, new_file(path, replace=replace) as file:
         copier = Copier(server)
         report, written = copier.report, set()
+        inspect_source(server, report)
 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
@@ -147,7 +185,9 @@ class Copier:
                 continue  # all its fields have expired
             if entry.expires_ms is not None and entry.expires_ms <= now_ms() and not self.hold_ttls:
                 continue
-            if isinstance(value, Unsupported):
+            if (entry.database, entry.key) == (0, CHECKPOINT):  # only a dump file yields it
+                self.report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; finish that import, and make a new dump"
+            elif isinstance(value, Unsupported):
                 self._refuse(entry, value.reason)
             elif isinstance(value, Collection) and value.has_field_ttls and not self.drop_field_ttls:
                 self._refuse(entry, FIELD_TTLS)

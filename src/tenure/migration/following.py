@@ -11,14 +11,14 @@ import itertools
 import time
 from typing import TYPE_CHECKING
 
-from tenure.migration import held_ttls
 from tenure.migration.connection import RETRY_S, Interrupted
 from tenure.migration.copying import Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
 from tenure.migration.report import MigrationError, Report
-from tenure.migration.server import CHECKPOINT, Server
+from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT, COPYING, UNFINISHED
 from tenure.migration.values import label
 
 if TYPE_CHECKING:
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
     from tenure.migration.report import Progress
 
-COPYING = b"copying"  # in place of the checkpoint, until the dump is loaded
 POLL_S = 0.1
 QUIET_S = 0.5
 RECONNECT_S = 0.5
@@ -46,6 +45,7 @@ def follow(
 ) -> Report:
     """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
     with contextlib.closing(Server(source)) as origin, connected(target) as server:
+        server.holds_ttls = True
         copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)
         return Follower(origin, copier, progress, switch_requested, may_restart=replace, check=check).run()
 
@@ -91,7 +91,7 @@ class Follower:
                     self._progress.note(f"{error}; reconnecting")
                     self._progress.begin("reconnecting")
                 if self._switch_requested() and time.monotonic() - lost_at > RETRY_S:
-                    self._release_ttls()
+                    self._target.release_ttls(self._progress)
                     self._copier.report.refused["the source's last writes"] = f"nothing was compared: {error}"
                     break
                 time.sleep(RECONNECT_S)
@@ -128,6 +128,8 @@ class Follower:
                 "stop the writers and import without --follow"
             )
         source.require(0, [(b"SCAN", b"0"), (b"DUMP", CHECKPOINT)])  # a missing permission must not wait for the switch
+        if source.has_unfinished_import():
+            raise MigrationError(f"{source.name} is incomplete itself: {UNFINISHED}; finish that import first")
         self._progress.begin("waiting for the source")
         replication_id, offset = (None, 0) if self._replay is None else self._replay.checkpoint[:2]
         if replica.request(replication_id, offset) and self._replay is not None:
@@ -234,7 +236,7 @@ class Follower:
                 self._repair(replica, replay)
             if self._check:
                 self._compare(replica, replay)
-            self._release_ttls()
+            self._target.release_ttls(self._progress)
             self._catch_up(replica, replay)
             if replay.client_writes == writes:
                 return
@@ -270,9 +272,3 @@ class Follower:
             if batch := [key for key, exists in found if not exists or label(database, key) in refused]:
                 surplus.append((database, batch))
         return surplus
-
-    def _release_ttls(self) -> None:
-        for database, keys in self._target.keys(self._progress, "starting the TTLs"):
-            stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
-            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
-            self._target.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

@@ -14,7 +14,7 @@ from tenure.migration.copying import FATAL
 from tenure.migration.held_ttls import holding
 from tenure.migration.large_values import command_bytes, first_error, oversized
 from tenure.migration.report import MigrationError
-from tenure.migration.server import CHECKPOINT
+from tenure.migration.unfinished import CHECKPOINT
 
 if TYPE_CHECKING:
     from tenure.migration.connection import Command

@@ -12,6 +12,7 @@ from tenure.migration.connection import Connection, ErrorReply, display_name, re
 from tenure.migration.decoder import decode_payload
 from tenure.migration.parts import in_parts
 from tenure.migration.report import MigrationError
+from tenure.migration.unfinished import CHECKPOINT
 from tenure.migration.values import Entry, Unsupported, now_ms
 
 if TYPE_CHECKING:
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
 BATCH_KEYS = 500
 USUAL_DATABASES = 16
-CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
 NO_TTL, NO_KEY = -1, -2
 IGNORED_SKEW_MS = 500
 DEFAULT_MAX_ARGUMENT_BYTES = 512 << 20
@@ -30,11 +30,16 @@ LAST_DATE_MS = 2**63 - 1
 
 
 class Server:
-    """A server at a URL. It connects on first use, and again after a failure. One thread at a time."""
+    """A server at a URL. It connects on first use, and again after a failure. One thread at a time.
+
+    Attributes:
+        holds_ttls: whether an import holds the server's TTLs. Entries then have the dates that the switch will set.
+    """
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.name = display_name(url)
+        self.holds_ttls = False
         self._connections: dict[tuple[int, str | None], Connection] = {}
 
     def close(self) -> None:
@@ -134,6 +139,11 @@ class Server:
                 raise MigrationError(f"{self.name} refuses SELECT {database}: {selected}")
         return {database: count for database, count in counts.items() if count}
 
+    def has_unfinished_import(self) -> bool:
+        """Whether `tenure import --follow` has begun to fill this server, and has not switched over."""
+        # No redirection is followed: a Redis Cluster is never such a target, and its other nodes may be out of reach.
+        return retrying(lambda: self.connection().run([(b"EXISTS", CHECKPOINT)])) == [1]
+
     def cluster_primaries(self) -> list[str]:
         """The "host:port" of every primary if the server is part of a Redis Cluster."""
         slots = self._optional(b"CLUSTER", b"SLOTS") or ()
@@ -151,7 +161,7 @@ class Server:
         counts = self.key_counts()
         progress.begin(activity, sum(counts.values()))
         for database in counts:
-            seen = {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
+            seen = set() if database else {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
             cursor = None
             while cursor != b"0":
                 cursor, found = self.call(b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_KEYS, database=database)
@@ -182,5 +192,13 @@ class Server:
             elif payload is None or expiry == NO_KEY:
                 yield None
             else:
-                expires_ms = None if expiry == NO_TTL else held_ttls.released(expiry) + base_ms
+                date_ms = held_ttls.released(expiry) if self.holds_ttls else expiry
+                expires_ms = None if expiry == NO_TTL else date_ms + base_ms
                 yield Entry(database, key, decode_payload(payload, self.skew_ms), expires_ms)
+
+    def release_ttls(self, progress: Progress) -> None:
+        """Give every key whose TTL is held its true expiry."""
+        for database, keys in self.keys(progress, "starting the TTLs"):
+            stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
+            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
+            self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

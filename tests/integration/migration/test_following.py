@@ -16,7 +16,8 @@ from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
-from tenure.migration.server import CHECKPOINT, Server
+from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT
 from tenure.testing import Cluster
 
 from .data import assert_equal, fill, writing

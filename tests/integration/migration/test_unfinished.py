@@ -1,0 +1,94 @@
+"""A store that `tenure import --follow` has filled without a switch never passes for a complete copy."""
+
+import json
+
+import pytest
+from tests.integration.redis.cluster import wait_until
+
+from tenure import admin
+from tenure.migration.copying import copy_to_file
+from tenure.migration.report import MigrationError, Report
+
+from .data import assert_equal
+from .servers import Notes
+from .test_backup import back_up, run
+from .test_copying import copy, saved
+from .test_following import follow
+
+CHECKPOINT = "tenure:import:checkpoint"
+
+
+def abandon(source, target):
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        follow(source, target, interrupt)
+
+
+@pytest.fixture
+def source(start, member):
+    """A server whose import into `member` was interrupted after it had caught up."""
+    source = start()
+    source("SET session 1 EX 7200")
+    source("SET cart 2 EX 7200")
+    abandon(source, member)
+    return source
+
+
+def test_a_plain_import_overwrites_it_only_on_request(source, member):
+    with pytest.raises(MigrationError, match=r"has not switched over.*--follow.*--replace"):
+        copy(source.url, member)
+    assert copy(source.url, member, replace=True) == Report(2)
+    assert assert_equal(source, member) == 2
+
+
+def test_keys_that_the_source_has_deleted_since_are_listed_and_expire(source, member):
+    source("DEL cart")
+    (listed,) = copy(source.url, member, replace=True, check=False).different
+    assert listed.startswith("b'cart'")
+    assert 0 < member("TTL cart") <= 7200
+
+
+def test_held_ttls_differ_also_without_the_checkpoint(source, member):
+    member("DEL", CHECKPOINT)
+    assert sorted(copy(source.url, member).refused) == ["b'cart'", "b'session'"]
+
+
+def test_an_export_has_true_ttls_and_reports_the_import(source, member, start, tmp_path):
+    target = start()
+    to_file = copy_to_file(member.url, tmp_path / "out.rdb", Notes(), replace=False, check=True)
+    for report in (to_file, copy(member.url, target)):
+        (reason,) = report.refused.values()
+        assert "has not switched over" in reason
+        assert (report.copied, report.different) == (2, [])
+    assert_equal(source, target)
+
+
+def test_a_redis_with_an_unfinished_import_is_no_complete_source(start, member):
+    first, second = start(), start()
+    first("SET colour green")
+    abandon(first, second)
+    with pytest.raises(MigrationError, match="finish that import first"):
+        follow(second, member)
+    assert len(copy(saved(second), member).refused) == 1
+    assert member("KEYS *") == [b"colour"]
+
+
+def test_the_status_shows_it_until_the_switch(source, member, cluster):
+    with admin.serve(cluster.leader) as server:
+        address = f"127.0.0.1:{server.port}"
+
+        def codes():
+            return [one["code"] for one in admin.client.ask_status(address, timeout=60)["notices"]]
+
+        wait_until(lambda: "unfinished_import" in codes())
+        follow(source, member)
+        wait_until(lambda: "unfinished_import" not in codes())
+
+
+def test_a_backup_and_its_restore_warn_of_it(source, member, cluster, tmp_path):
+    assert "has not switched over" in back_up(cluster.leader, tmp_path / "half")
+    assert "has not switched over" in run("restore", tmp_path / "half", tmp_path / "restored")
+    follow(source, member)
+    assert json.loads(back_up(cluster.leader, tmp_path / "whole", "--json"))["unfinished_import"] is False
