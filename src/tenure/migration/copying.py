@@ -9,13 +9,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration import held_ttls
-from tenure.migration.connection import ErrorReply, display_name, retrying
+from tenure.migration.connection import PAUSE_S, ErrorReply, display_name, retrying
 from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
@@ -37,6 +38,8 @@ FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such 
 AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
 REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
+MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
+PRIMARY_S = 30.0  # by default, a primary pings its replicas every 10 seconds
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
 
@@ -49,7 +52,7 @@ def copy_to_server(
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
         if isinstance(origin, Server):
-            inspect_source(origin, copier.report)
+            inspect_source(origin, progress, copier.report)
         if takes_over := server.has_unfinished_import():
             take_over(server, replace=replace)
         copier.write(origin.entries(progress, "copying"))
@@ -63,11 +66,22 @@ def copy_to_server(
         return copier.report
 
 
-def inspect_source(source: Server, report: Report) -> None:
+def inspect_source(source: Server, progress: Progress, report: Report) -> None:
     """Report what the source itself lacks. No comparison with the source could find that."""
     if source.has_unfinished_import():
         source.holds_ttls = True
         report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; {FINISH_IT}"
+    # A link that has fallen silent counts as up for a minute. Only new bytes show that the replica is current.
+    link = first = source.primary_link()
+    give_up = time.monotonic() + PRIMARY_S
+    if link and link.is_up:
+        progress.note(f"{source.name} is a replica; the copy waits until it hears from its primary {link.address}")
+    while link and link.is_up and link == first and time.monotonic() < give_up:
+        time.sleep(PAUSE_S)
+        link = source.primary_link()
+    if link and (link == first or not link.is_up):
+        reason = f"{source.name} is a replica that does not hear from its primary {link.address}; {MEND_LINK}"
+        report.refused["the primary's latest writes"] = reason
 
 
 def take_over(target: Server, *, replace: bool) -> None:
@@ -96,7 +110,7 @@ def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, 
     with connected(source) as server, new_file(path, replace=replace) as file:
         copier = Copier(server)
         report, written = copier.report, set()
-        inspect_source(server, report)
+        inspect_source(server, progress, report)
 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):

@@ -1,7 +1,8 @@
 """`Follower`: copies a server that is in use, keeps up with its writes, and finishes when the operator switches over.
 
 The target belongs to the follower until then: it starts empty, no key expires in it, and no client may write to it.
-A switch succeeds only if no client has written to the source from before the comparison until after it.
+A switch succeeds only if no client has written to the source from before the comparison until after it. A source
+that is a replica must also hear from its primary in that time: without its primary it is quiet, too.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure.migration.connection import RETRY_S, Interrupted
-from tenure.migration.copying import Copier, batches, connected, expiring
+from tenure.migration.copying import MEND_LINK, Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
@@ -224,7 +225,7 @@ class Follower:
             if attempt == 1:
                 self._progress.note("clients still write to the source; the switch waits until they have stopped")
             self._progress.begin("waiting for the writers to stop")
-            writes = replay.client_writes
+            writes, pings = replay.client_writes, replay.pings
             self._follow_for(QUIET_S, replica, replay)
             self._catch_up(replica, replay)
             if replay.client_writes != writes:
@@ -236,10 +237,29 @@ class Follower:
                 self._repair(replica, replay)
             if self._check:
                 self._compare(replica, replay)
+            self._wait_for_primary(replica, replay, pings)
             self._target.release_ttls(self._progress)
             self._catch_up(replica, replay)
             if replay.client_writes == writes:
                 return
+
+    def _wait_for_primary(self, replica: Replica, replay: Replay, pings: int) -> None:
+        """If the source is a replica, follow until it has passed on more than `pings` PINGs of its primary.
+
+        The link's status is not enough: a link that has fallen silent counts as up for a minute.
+        """
+        noted = None
+        while (link := self._source.primary_link()) and not (link.is_up and replay.pings > pings):
+            if link.is_up != noted:
+                noted = link.is_up
+                self._progress.begin("waiting for the source's primary")
+                self._progress.note(
+                    f"{self._source.name} is a replica; the switch waits until it hears from its primary {link.address}"
+                    if link.is_up
+                    else f"{self._source.name} has lost its primary {link.address} and may lack writes; "
+                    f"the switch waits: {MEND_LINK}"
+                )
+            self._follow_for(POLL_S, replica, replay)
 
     def _repair(self, replica: Replica, replay: Replay) -> None:
         """Make the target equal to the source, which is quiet now."""

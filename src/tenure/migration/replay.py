@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tenure.migration.report import Progress
     from tenure.migration.server import Server
 
-NOT_WRITES = frozenset({b"PING", b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
+NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 EXPIRIES = frozenset({b"DEL", b"UNLINK", b"HDEL"})  # a source sends these even when no client writes
 MAX_BATCH_BYTES = 16 << 20
 
@@ -53,12 +53,13 @@ class Replay:
         checkpoint: what the target has stored.
         exact: whether every write is known to have succeeded in the target.
         client_writes: how many writes have arrived that cannot be expiries.
+        pings: how many PINGs have arrived. Only a primary sends them; a replica passes on those of its primary.
     """
 
     def __init__(self, target: Server, checkpoint: Checkpoint, progress: Progress, *, exact: bool) -> None:
         self.checkpoint = checkpoint
         self.exact = exact
-        self.client_writes = 0
+        self.client_writes = self.pings = 0
         self._target = target
         self._progress = progress
         self._has_database = functools.cache(target.has_database)
@@ -88,6 +89,8 @@ class Replay:
                 self._database = int(command[1])
             elif name in (b"MULTI", b"EXEC"):
                 self._in_transaction = name == b"MULTI"
+            elif name == b"PING":
+                self.pings += 1
             elif name not in NOT_WRITES:
                 self.client_writes += name not in EXPIRIES
                 if not self._has_database(self._database):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import collections
 import functools
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
@@ -27,6 +27,14 @@ NO_TTL, NO_KEY = -1, -2
 IGNORED_SKEW_MS = 500
 DEFAULT_MAX_ARGUMENT_BYTES = 512 << 20
 LAST_DATE_MS = 2**63 - 1
+
+
+class PrimaryLink(NamedTuple):
+    """What a replica says about its primary. `offset` changes with everything that arrives from there."""
+
+    address: str
+    is_up: bool
+    offset: str | None
 
 
 class Server:
@@ -102,6 +110,11 @@ class Server:
         return int(self.info(b"server").get("redis_version", "7").partition(".")[0])
 
     @functools.cached_property
+    def is_tenure(self) -> bool:
+        """Whether the server is a member of a tenure cluster."""
+        return self.info(b"server").get("server_name") == "tenure"
+
+    @functools.cached_property
     def skew_ms(self) -> int:
         """How far the server's clock is ahead of this machine's; 0 if they nearly agree, so that dates stay exact."""
         before, reply, after = now_ms(), self._optional(b"TIME"), now_ms()
@@ -138,6 +151,14 @@ class Server:
             elif b"%d" % database in listed:
                 raise MigrationError(f"{self.name} refuses SELECT {database}: {selected}")
         return {database: count for database, count in counts.items() if count}
+
+    def primary_link(self) -> PrimaryLink | None:
+        """The link of a replica to its primary. None for a primary, and for tenure, whose reads are never old."""
+        info = self.info(b"replication")
+        if "master_link_status" not in info or self.is_tenure:
+            return None
+        address = f"{info.get('master_host')}:{info.get('master_port')}"
+        return PrimaryLink(address, info["master_link_status"] == "up", info.get("slave_repl_offset"))
 
     def has_unfinished_import(self) -> bool:
         """Whether `tenure import --follow` has begun to fill this server, and has not switched over."""
