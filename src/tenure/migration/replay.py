@@ -14,6 +14,7 @@ from tenure.migration.copying import FATAL
 from tenure.migration.held_ttls import holding
 from tenure.migration.large_values import command_bytes, first_error, oversized
 from tenure.migration.report import MigrationError
+from tenure.migration.rewrites import for_clients
 from tenure.migration.unfinished import CHECKPOINT
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ class Replay:
                 elif error := oversized(self._target, [command]):
                     self._skip(name, error)
                 else:
-                    self._writes.append((self._database, holding(command, self._skew_ms)))
+                    self._writes.append((self._database, holding(for_clients(command), self._skew_ms)))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
         if reached is not None:

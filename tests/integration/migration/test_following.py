@@ -224,6 +224,23 @@ def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member
     assert_equal(source, member)
 
 
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_commands_that_the_source_rewrites_need_no_repair(start, member, program):
+    source, notes = start(program, "--stream-node-max-entries", "2"), Notes()
+    if not source.knows("FCALL"):
+        pytest.skip("this server is older")
+    lines = [
+        *["XADD capped MAXLEN ~ 3 LIMIT 10 * LIMIT 1"] * 8,
+        "XADD capped nomkstream limit 10 minid ~ 0 * MAXLEN 1 LIMIT 2",
+        *["XADD LIMIT * LIMIT 1"] * 8,
+        "XTRIM LIMIT MAXLEN ~ 1 LIMIT 4",
+        *["HINCRBYFLOAT prices tea 0.25"] * 2,
+    ]
+    report = follow(source, member, lambda: list(map(source, lines)), notes)
+    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+    assert (report.refused, report.different, assert_equal(source, member)) == ({}, [], 3)
+
+
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
 def test_newer_commands_and_field_ttls(start, member, program):
     source = start(program)
