@@ -94,6 +94,8 @@ class Follower:
                 if self._switch_requested() and time.monotonic() - lost_at > RETRY_S:
                     self._target.release_ttls(self._progress)
                     self._copier.report.refused["the source's last writes"] = f"nothing was compared: {error}"
+                    for name, reason in self._replay.skipped.items():
+                        self._copier.report.refused[f"the effects of {name} commands"] = reason
                     break
                 time.sleep(RECONNECT_S)
         self._target.call(b"DEL", CHECKPOINT)

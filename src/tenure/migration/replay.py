@@ -1,7 +1,8 @@
 """`Replay`: applies the writes of a source to the target, each at most once.
 
 A batch of writes and the position behind it, the checkpoint, are stored in one transaction that watches the previous
-checkpoint. After a lost reply or a crash, the checkpoint tells whether the batch took effect.
+checkpoint. After a lost reply or a crash, the checkpoint tells whether the batch took effect. A batch that
+is too large for the target is halved, even within a transaction of the source: no client uses the target yet.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ if TYPE_CHECKING:
 
 NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 EXPIRIES = frozenset({b"DEL", b"UNLINK", b"HDEL"})  # a source sends these even when no client writes
-MAX_BATCH_BYTES = 16 << 20
+MAX_BATCH_BYTES = 16 << 20  # of several commands
+MAX_COMMAND_BYTES = 60 << 20  # tenure queues 64 MiB in a transaction, and closes the connection soon above that
+FRAMING_BYTES = 16  # of an argument, at most
 
 
 class Checkpoint(NamedTuple):
@@ -47,12 +50,25 @@ class Checkpoint(NamedTuple):
         return None
 
 
+class Write(NamedTuple):
+    """A command for the target, and the position behind it, which names its database."""
+
+    command: Command
+    reached: Checkpoint
+
+
+def sent_bytes(command: Command) -> int:
+    """The most bytes that a command takes in a request."""
+    return command_bytes(command) + FRAMING_BYTES * len(command)
+
+
 class Replay:
     """The writes of one source, from a checkpoint on.
 
     Attributes:
         checkpoint: what the target has stored.
         exact: whether every write is known to have succeeded in the target.
+        skipped: why the target has refused a write, by the name of its command.
         client_writes: how many writes have arrived that cannot be expiries.
         pings: how many PINGs have arrived. Only a primary sends them; a replica passes on those of its primary.
     """
@@ -60,11 +76,11 @@ class Replay:
     def __init__(self, target: Server, checkpoint: Checkpoint, progress: Progress, *, exact: bool) -> None:
         self.checkpoint = checkpoint
         self.exact = exact
+        self.skipped: dict[str, str] = {}
         self.client_writes = self.pings = 0
         self._target = target
         self._progress = progress
         self._has_database = functools.cache(target.has_database)
-        self._reported: set[bytes] = set()
         self.restart(checkpoint.replication_id, 0)
 
     def restart(self, replication_id: str, skew_ms: int) -> None:
@@ -73,7 +89,7 @@ class Replay:
         self._skew_ms = skew_ms
         self._database = self.checkpoint.database
         self._in_transaction = False
-        self._writes: list[tuple[int, Command]] = []
+        self._writes: list[Write] = []
 
     def apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         """Apply commands of the replication stream. A transaction of the source waits until it is complete."""
@@ -98,38 +114,54 @@ class Replay:
                     self._skip(b"SELECT", f"there is no database {self._database}")
                 elif error := oversized(self._target, [command]):
                     self._skip(name, error)
+                elif sent_bytes(command) > MAX_COMMAND_BYTES:
+                    self._skip(name, f"it has more than {MAX_COMMAND_BYTES >> 20} MiB")
                 else:
-                    self._writes.append((self._database, holding(for_clients(command), self._skew_ms)))
+                    position = Checkpoint(self._replication_id, offset, self._database)
+                    self._writes.append(Write(holding(for_clients(command), self._skew_ms), position))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
         if reached is not None:
-            retrying(functools.partial(self._commit, self._batch(self._writes[:count]), reached))
+            self._store(self._writes[:count], reached)
             del self._writes[:count]
-            self.checkpoint = reached
 
-    def _batch(self, writes: list[tuple[int, Command]]) -> list[Command]:
+    def _store(self, writes: list[Write], reached: Checkpoint) -> None:
+        """Commit writes in as many transactions as the target needs. One that is too large costs no other write."""
+        fits = len(writes) < 2 or sum(sent_bytes(one.command) for one in writes) <= MAX_BATCH_BYTES
+        error = retrying(functools.partial(self._commit, self._batch(writes), reached)) if fits else None
+        if fits and error is None:
+            self.checkpoint = reached
+        elif len(writes) > 1:
+            half = len(writes) // 2
+            self._store(writes[:half], writes[half - 1].reached)
+            self._store(writes[half:], reached)
+        else:
+            self._skip(writes[0].command[0].upper(), str(error))
+            self._store([], reached)
+
+    def _batch(self, writes: list[Write]) -> list[Command]:
         """The writes with the SELECT commands that they need."""
         batch: list[Command] = []
         selected = 0
-        for database, command in writes:
+        for command, (_, _, database) in writes:
             if database != selected:
                 batch.append((b"SELECT", b"%d" % database))
                 selected = database
             batch.append(command)
-        if sum(map(command_bytes, batch)) > MAX_BATCH_BYTES:
-            self._skip(b"EXEC", f"a transaction has more than {MAX_BATCH_BYTES >> 20} MiB")
-            return []
         return batch
 
-    def _commit(self, batch: list[Command], reached: Checkpoint) -> None:
-        """Store a batch with its checkpoint, without the commands that the target refuses."""
+    def _commit(self, batch: list[Command], reached: Checkpoint) -> ErrorReply | None:
+        """Store a batch with its checkpoint, without the commands that the target refuses.
+
+        Returns the error if the target refuses the batch as a whole. Then nothing has changed.
+        """
         connection = self._target.connection()
         while True:
             _, stored = connection.run([(b"WATCH", CHECKPOINT), (b"GET", CHECKPOINT)])
             if stored == reached.encode():  # an earlier attempt took effect, but its replies are lost
                 connection.run([(b"UNWATCH",)])
                 self.exact = False
-                return
+                return None
             if stored != self.checkpoint.encode():
                 raise MigrationError(f"another import or client has changed {CHECKPOINT.decode()} in the target")
             # The checkpoint is absent while the batch runs, or SWAPDB would carry it to another database.
@@ -142,14 +174,14 @@ class Replay:
                 self._accepted(batch, results[1:])
                 if error := first_error(results[-1:]):
                     raise MigrationError(f"{self._target.name} refuses writes: {error}")
-                return
+                return None
             own_error = first_error(queued[: len(before)] + queued[len(before) + len(batch) :])
             error = own_error or first_error(queued) or results
             if own_error or not batch or error.rpartition("because of: ")[2].startswith(FATAL):
                 raise MigrationError(f"{self._target.name} refuses writes: {error}")
             if error is results:
-                self._skip(b"EXEC", error)
-            batch = [] if error is results else self._accepted(batch, queued[len(before) :])
+                return results
+            batch = self._accepted(batch, queued[len(before) :])
 
     def _accepted(self, batch: list[Command], replies: list[object]) -> list[Command]:
         """The commands whose replies are not errors."""
@@ -163,9 +195,9 @@ class Replay:
 
     def _skip(self, name: bytes, reason: str) -> None:
         self.exact = False
-        if name not in self._reported:
-            self._reported.add(name)
+        if (shown := name.decode(errors="replace")) not in self.skipped:
+            self.skipped[shown] = reason
             self._progress.note(
-                f"the target refuses a {name.decode(errors='replace')} command ({reason}); "
+                f"the target refuses a {shown} command ({reason}); "
                 "the keys that differ will be copied again at the switch"
             )

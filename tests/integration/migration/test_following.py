@@ -204,6 +204,49 @@ def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start
         assert (list(report.refused), report.different, target("KEYS *")) == (["b'large'"], [], [b"small"])
 
 
+def test_a_value_above_16_mib_needs_no_repair(start, member):
+    source, notes = start(), Notes()
+
+    def write():
+        source.pipeline().incr("count").set("large", bytes(17 << 20)).incr("count").execute()
+
+    follow(source, member, write, notes, check=False)
+    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+    assert (member("STRLEN large"), member("GET count")) == (17 << 20, b"2")
+
+
+def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
+    source, notes = start(), Notes()
+
+    def write():
+        pipe = source.pipeline()
+        for n in range(6):
+            pipe.incr("count").set(n, bytes(600_000)).move(n, 3)
+        pipe.execute()
+
+    with (
+        Cluster(1, redis=True, config=Config(max_unit_bytes=1 << 20)) as small,
+        client_of(small.leader.engine) as target,
+    ):
+        assert follow(source, target, write, notes).different == []
+        assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+        assert assert_equal(source, target) == 7
+
+
+def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start, member, monkeypatch):
+    source = start("redis-server", "--rename-command", "APPEND", "ATTACH")
+
+    class Killing(Notes):
+        def note(self, message):
+            if "refuses a ATTACH" in message:
+                monkeypatch.setattr(following, "RETRY_S", 0)
+                monkeypatch.setattr("tenure.migration.connection.RETRY_S", 0.3)
+                os.kill(source.info("server")["process_id"], signal.SIGKILL)
+
+    report = follow(source, member, lambda: source("ATTACH log 1"), Killing())
+    assert list(report.refused) == ["the source's last writes", "the effects of ATTACH commands"]
+
+
 def test_a_temporary_folder_without_room_is_named(start, member):
     source = start("redis-server", "--rdbcompression", "no")
     source("SET large", bytes(1 << 20))
