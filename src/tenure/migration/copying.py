@@ -9,13 +9,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration import held_ttls
-from tenure.migration.connection import ErrorReply, display_name, retrying
+from tenure.migration.connection import PAUSE_S, ErrorReply, display_name, retrying
 from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
@@ -23,6 +24,7 @@ from tenure.migration.large_values import oversized, write_in_parts
 from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT, COPYING, FINISH_IT, UNFINISHED
 from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
 
 if TYPE_CHECKING:
@@ -34,6 +36,10 @@ if TYPE_CHECKING:
 TTL_TOLERANCE_MS = 2000
 FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
 AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
+REST_OF_IMPORT = "the rest of an import into the source"
+LEFT_OVER = "left by the unfinished import, and not in the source"
+MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
+PRIMARY_S = 30.0  # by default, a primary pings its replicas every 10 seconds
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
 
@@ -45,13 +51,58 @@ def copy_to_server(
         if server.major_version < 7:
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
+        if isinstance(origin, Server):
+            inspect_source(origin, progress, copier.report)
+        if takes_over := server.has_unfinished_import():
+            take_over(server, replace=replace)
         copier.write(origin.entries(progress, "copying"))
         copier.load_libraries(origin.libraries())
         if isinstance(origin, DumpFile) and origin.metadata.get(b"aof-base") == b"1":
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
+        if takes_over:
+            finish_takeover(origin, server, progress, copier.report)
         if check:
             copier.compare(origin.entries(progress, "comparing"))
         return copier.report
+
+
+def inspect_source(source: Server, progress: Progress, report: Report) -> None:
+    """Report what the source itself lacks. No comparison with the source could find that."""
+    if source.has_unfinished_import():
+        source.holds_ttls = True
+        report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; {FINISH_IT}"
+    # A link that has fallen silent counts as up for a minute. Only new bytes show that the replica is current.
+    link = first = source.primary_link()
+    give_up = time.monotonic() + PRIMARY_S
+    if link and link.is_up:
+        progress.note(f"{source.name} is a replica; the copy waits until it hears from its primary {link.address}")
+    while link and link.is_up and link == first and time.monotonic() < give_up:
+        time.sleep(PAUSE_S)
+        link = source.primary_link()
+    if link and (link == first or not link.is_up):
+        reason = f"{source.name} is a replica that does not hear from its primary {link.address}; {MEND_LINK}"
+        report.refused["the primary's latest writes"] = reason
+
+
+def take_over(target: Server, *, replace: bool) -> None:
+    """Begin to overwrite what an unfinished import has left in the target."""
+    if not replace:
+        raise MigrationError(
+            f"{target.name} is incomplete: {UNFINISHED}; {FINISH_IT}, or add --replace to overwrite what it has copied"
+        )
+    # The keys will be newer than the checkpoint, so an import that continued from it would apply writes twice.
+    target.call(b"SET", CHECKPOINT, COPYING)
+
+
+def finish_takeover(source: Server | DumpFile, target: Server, progress: Progress, report: Report) -> None:
+    """End the unfinished import. Keys that the source lacks are listed and kept, since this may be their only copy."""
+    target.release_ttls(progress)
+    wanted = {(entry.database, entry.key) for entry in source.entries(progress, "listing the source's keys")}
+    for database, keys in target.keys(progress, "looking for deleted keys"):
+        for entry in target.read(database, [key for key in keys if (database, key) not in wanted]):
+            if entry and not expiring(entry):
+                report.different.append(f"{label(database, entry.key)} ({LEFT_OVER})")
+    target.call(b"DEL", CHECKPOINT)
 
 
 def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, check: bool) -> Report:
@@ -59,6 +110,7 @@ def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, 
     with connected(source) as server, new_file(path, replace=replace) as file:
         copier = Copier(server)
         report, written = copier.report, set()
+        inspect_source(server, progress, report)
 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
@@ -147,7 +199,9 @@ class Copier:
                 continue  # all its fields have expired
             if entry.expires_ms is not None and entry.expires_ms <= now_ms() and not self.hold_ttls:
                 continue
-            if isinstance(value, Unsupported):
+            if (entry.database, entry.key) == (0, CHECKPOINT):  # only a dump file yields it
+                self.report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; finish that import, and make a new dump"
+            elif isinstance(value, Unsupported):
                 self._refuse(entry, value.reason)
             elif isinstance(value, Collection) and value.has_field_ttls and not self.drop_field_ttls:
                 self._refuse(entry, FIELD_TTLS)

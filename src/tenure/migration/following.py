@@ -1,7 +1,8 @@
 """`Follower`: copies a server that is in use, keeps up with its writes, and finishes when the operator switches over.
 
 The target belongs to the follower until then: it starts empty, no key expires in it, and no client may write to it.
-A switch succeeds only if no client has written to the source from before the comparison until after it.
+A switch succeeds only if no client has written to the source from before the comparison until after it. A source
+that is a replica must also hear from its primary in that time: without its primary it is quiet, too.
 """
 
 from __future__ import annotations
@@ -11,14 +12,14 @@ import itertools
 import time
 from typing import TYPE_CHECKING
 
-from tenure.migration import held_ttls
 from tenure.migration.connection import RETRY_S, Interrupted
-from tenure.migration.copying import Copier, batches, connected, expiring
+from tenure.migration.copying import MEND_LINK, Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
 from tenure.migration.report import MigrationError, Report
-from tenure.migration.server import CHECKPOINT, Server
+from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT, COPYING, UNFINISHED
 from tenure.migration.values import label
 
 if TYPE_CHECKING:
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
 
     from tenure.migration.report import Progress
 
-COPYING = b"copying"  # in place of the checkpoint, until the dump is loaded
 POLL_S = 0.1
 QUIET_S = 0.5
 RECONNECT_S = 0.5
@@ -46,6 +46,7 @@ def follow(
 ) -> Report:
     """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
     with contextlib.closing(Server(source)) as origin, connected(target) as server:
+        server.holds_ttls = True
         copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)
         return Follower(origin, copier, progress, switch_requested, may_restart=replace, check=check).run()
 
@@ -91,8 +92,10 @@ class Follower:
                     self._progress.note(f"{error}; reconnecting")
                     self._progress.begin("reconnecting")
                 if self._switch_requested() and time.monotonic() - lost_at > RETRY_S:
-                    self._release_ttls()
+                    self._target.release_ttls(self._progress)
                     self._copier.report.refused["the source's last writes"] = f"nothing was compared: {error}"
+                    for name, reason in self._replay.skipped.items():
+                        self._copier.report.refused[f"the effects of {name} commands"] = reason
                     break
                 time.sleep(RECONNECT_S)
         self._target.call(b"DEL", CHECKPOINT)
@@ -128,6 +131,8 @@ class Follower:
                 "stop the writers and import without --follow"
             )
         source.require(0, [(b"SCAN", b"0"), (b"DUMP", CHECKPOINT)])  # a missing permission must not wait for the switch
+        if source.has_unfinished_import():
+            raise MigrationError(f"{source.name} is incomplete itself: {UNFINISHED}; finish that import first")
         self._progress.begin("waiting for the source")
         replication_id, offset = (None, 0) if self._replay is None else self._replay.checkpoint[:2]
         if replica.request(replication_id, offset) and self._replay is not None:
@@ -222,7 +227,7 @@ class Follower:
             if attempt == 1:
                 self._progress.note("clients still write to the source; the switch waits until they have stopped")
             self._progress.begin("waiting for the writers to stop")
-            writes = replay.client_writes
+            writes, pings = replay.client_writes, replay.pings
             self._follow_for(QUIET_S, replica, replay)
             self._catch_up(replica, replay)
             if replay.client_writes != writes:
@@ -234,10 +239,29 @@ class Follower:
                 self._repair(replica, replay)
             if self._check:
                 self._compare(replica, replay)
-            self._release_ttls()
+            self._wait_for_primary(replica, replay, pings)
+            self._target.release_ttls(self._progress)
             self._catch_up(replica, replay)
             if replay.client_writes == writes:
                 return
+
+    def _wait_for_primary(self, replica: Replica, replay: Replay, pings: int) -> None:
+        """If the source is a replica, follow until it has passed on more than `pings` PINGs of its primary.
+
+        The link's status is not enough: a link that has fallen silent counts as up for a minute.
+        """
+        noted = None
+        while (link := self._source.primary_link()) and not (link.is_up and replay.pings > pings):
+            if link.is_up != noted:
+                noted = link.is_up
+                self._progress.begin("waiting for the source's primary")
+                self._progress.note(
+                    f"{self._source.name} is a replica; the switch waits until it hears from its primary {link.address}"
+                    if link.is_up
+                    else f"{self._source.name} has lost its primary {link.address} and may lack writes; "
+                    f"the switch waits: {MEND_LINK}"
+                )
+            self._follow_for(POLL_S, replica, replay)
 
     def _repair(self, replica: Replica, replay: Replay) -> None:
         """Make the target equal to the source, which is quiet now."""
@@ -270,9 +294,3 @@ class Follower:
             if batch := [key for key, exists in found if not exists or label(database, key) in refused]:
                 surplus.append((database, batch))
         return surplus
-
-    def _release_ttls(self) -> None:
-        for database, keys in self._target.keys(self._progress, "starting the TTLs"):
-            stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
-            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
-            self._target.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

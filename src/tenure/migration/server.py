@@ -5,13 +5,14 @@ from __future__ import annotations
 import collections
 import functools
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
 from tenure.migration.decoder import decode_payload
 from tenure.migration.parts import in_parts
 from tenure.migration.report import MigrationError
+from tenure.migration.unfinished import CHECKPOINT
 from tenure.migration.values import Entry, Unsupported, now_ms
 
 if TYPE_CHECKING:
@@ -22,19 +23,31 @@ if TYPE_CHECKING:
 
 BATCH_KEYS = 500
 USUAL_DATABASES = 16
-CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
 NO_TTL, NO_KEY = -1, -2
 IGNORED_SKEW_MS = 500
 DEFAULT_MAX_ARGUMENT_BYTES = 512 << 20
 LAST_DATE_MS = 2**63 - 1
 
 
+class PrimaryLink(NamedTuple):
+    """What a replica says about its primary. `offset` changes with everything that arrives from there."""
+
+    address: str
+    is_up: bool
+    offset: str | None
+
+
 class Server:
-    """A server at a URL. It connects on first use, and again after a failure. One thread at a time."""
+    """A server at a URL. It connects on first use, and again after a failure. One thread at a time.
+
+    Attributes:
+        holds_ttls: whether an import holds the server's TTLs. Entries then have the dates that the switch will set.
+    """
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.name = display_name(url)
+        self.holds_ttls = False
         self._connections: dict[tuple[int, str | None], Connection] = {}
 
     def close(self) -> None:
@@ -97,6 +110,11 @@ class Server:
         return int(self.info(b"server").get("redis_version", "7").partition(".")[0])
 
     @functools.cached_property
+    def is_tenure(self) -> bool:
+        """Whether the server is a member of a tenure cluster."""
+        return self.info(b"server").get("server_name") == "tenure"
+
+    @functools.cached_property
     def skew_ms(self) -> int:
         """How far the server's clock is ahead of this machine's; 0 if they nearly agree, so that dates stay exact."""
         before, reply, after = now_ms(), self._optional(b"TIME"), now_ms()
@@ -134,6 +152,19 @@ class Server:
                 raise MigrationError(f"{self.name} refuses SELECT {database}: {selected}")
         return {database: count for database, count in counts.items() if count}
 
+    def primary_link(self) -> PrimaryLink | None:
+        """The link of a replica to its primary. None for a primary, and for tenure, whose reads are never old."""
+        info = self.info(b"replication")
+        if "master_link_status" not in info or self.is_tenure:
+            return None
+        address = f"{info.get('master_host')}:{info.get('master_port')}"
+        return PrimaryLink(address, info["master_link_status"] == "up", info.get("slave_repl_offset"))
+
+    def has_unfinished_import(self) -> bool:
+        """Whether `tenure import --follow` has begun to fill this server, and has not switched over."""
+        # No redirection is followed: a Redis Cluster is never such a target, and its other nodes may be out of reach.
+        return retrying(lambda: self.connection().run([(b"EXISTS", CHECKPOINT)])) == [1]
+
     def cluster_primaries(self) -> list[str]:
         """The "host:port" of every primary if the server is part of a Redis Cluster."""
         slots = self._optional(b"CLUSTER", b"SLOTS") or ()
@@ -151,7 +182,7 @@ class Server:
         counts = self.key_counts()
         progress.begin(activity, sum(counts.values()))
         for database in counts:
-            seen = {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
+            seen = set() if database else {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
             cursor = None
             while cursor != b"0":
                 cursor, found = self.call(b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_KEYS, database=database)
@@ -182,5 +213,13 @@ class Server:
             elif payload is None or expiry == NO_KEY:
                 yield None
             else:
-                expires_ms = None if expiry == NO_TTL else held_ttls.released(expiry) + base_ms
+                date_ms = held_ttls.released(expiry) if self.holds_ttls else expiry
+                expires_ms = None if expiry == NO_TTL else date_ms + base_ms
                 yield Entry(database, key, decode_payload(payload, self.skew_ms), expires_ms)
+
+    def release_ttls(self, progress: Progress) -> None:
+        """Give every key whose TTL is held its true expiry."""
+        for database, keys in self.keys(progress, "starting the TTLs"):
+            stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
+            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
+            self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

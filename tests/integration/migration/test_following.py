@@ -16,7 +16,8 @@ from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
-from tenure.migration.server import CHECKPOINT, Server
+from tenure.migration.server import Server
+from tenure.migration.unfinished import CHECKPOINT
 from tenure.testing import Cluster
 
 from .data import assert_equal, fill, writing
@@ -203,6 +204,49 @@ def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start
         assert (list(report.refused), report.different, target("KEYS *")) == (["b'large'"], [], [b"small"])
 
 
+def test_a_value_above_16_mib_needs_no_repair(start, member):
+    source, notes = start(), Notes()
+
+    def write():
+        source.pipeline().incr("count").set("large", bytes(17 << 20)).incr("count").execute()
+
+    follow(source, member, write, notes, check=False)
+    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+    assert (member("STRLEN large"), member("GET count")) == (17 << 20, b"2")
+
+
+def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
+    source, notes = start(), Notes()
+
+    def write():
+        pipe = source.pipeline()
+        for n in range(6):
+            pipe.incr("count").set(n, bytes(600_000)).move(n, 3)
+        pipe.execute()
+
+    with (
+        Cluster(1, redis=True, config=Config(max_unit_bytes=1 << 20)) as small,
+        client_of(small.leader.engine) as target,
+    ):
+        assert follow(source, target, write, notes).different == []
+        assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+        assert assert_equal(source, target) == 7
+
+
+def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start, member, monkeypatch):
+    source = start("redis-server", "--rename-command", "APPEND", "ATTACH")
+
+    class Killing(Notes):
+        def note(self, message):
+            if "refuses a ATTACH" in message:
+                monkeypatch.setattr(following, "RETRY_S", 0)
+                monkeypatch.setattr("tenure.migration.connection.RETRY_S", 0.3)
+                os.kill(source.info("server")["process_id"], signal.SIGKILL)
+
+    report = follow(source, member, lambda: source("ATTACH log 1"), Killing())
+    assert list(report.refused) == ["the source's last writes", "the effects of ATTACH commands"]
+
+
 def test_a_temporary_folder_without_room_is_named(start, member):
     source = start("redis-server", "--rdbcompression", "no")
     source("SET large", bytes(1 << 20))
@@ -221,6 +265,23 @@ def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member
     assert any("refuses a RELABEL command" in note for note in notes)
     assert notes[-1] == "1 keys copied again, 1 deleted"
     assert_equal(source, member)
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_commands_that_the_source_rewrites_need_no_repair(start, member, program):
+    source, notes = start(program, "--stream-node-max-entries", "2"), Notes()
+    if not source.knows("FCALL"):
+        pytest.skip("this server is older")
+    lines = [
+        *["XADD capped MAXLEN ~ 3 LIMIT 10 * LIMIT 1"] * 8,
+        "XADD capped nomkstream limit 10 minid ~ 0 * MAXLEN 1 LIMIT 2",
+        *["XADD LIMIT * LIMIT 1"] * 8,
+        "XTRIM LIMIT MAXLEN ~ 1 LIMIT 4",
+        *["HINCRBYFLOAT prices tea 0.25"] * 2,
+    ]
+    report = follow(source, member, lambda: list(map(source, lines)), notes)
+    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+    assert (report.refused, report.different, assert_equal(source, member)) == ({}, [], 3)
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
