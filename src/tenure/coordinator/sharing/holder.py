@@ -118,16 +118,16 @@ class Holder:
         return self._exporter
 
     def _accept(self) -> None:
-        while not self._closing:
+        while True:
             arrivals = select.poll()
             arrivals.register(self._listener, select.POLLIN)
             has_arrival = bool(arrivals.poll(SOCKET_CHECK_MS))
-            if not self._here[0]:  # a greenlet survives a fork
+            if self._closing or not self._here[0]:  # a greenlet survives a fork
                 return
             try:
-                if has_arrival and not self._closing:
+                if has_arrival:
                     self.serve(private(lambda: self._listener.accept()[0]))
-                elif not self._closing and not self._directory.has_socket():
+                elif not self._directory.has_socket():
                     self._listen_again()
             except OSError:  # out of descriptors, or the directory is gone too
                 time.sleep(RETRY_S)
