@@ -224,7 +224,7 @@ def test_the_room_that_churn_takes_settles() -> None:
     """Fails when one item of a hundred is not used again."""
     done = subprocess.run(
         [sys.executable, __file__],
-        env={**os.environ, "PYTHONPATH": str(SRC)},
+        env={**os.environ, "PYTHONPATH": f"{SRC}:{Path(__file__).parents[3]}"},
         capture_output=True,
         text=True,
         timeout=110,
