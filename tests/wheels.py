@@ -5,7 +5,8 @@ from the same sources and that fits. It installs that into an empty environment 
 workflow's own test commands there. Then it uses the wheel as the manual says: the microbenchmarks, and the example
 server. What differs from the workflow is the machine: its C library decides on which others a wheel runs.
 
-`client` is the wheel without compiled modules. It must reach a member of this checkout. The wheels stay in `dist/`.
+`client` is the wheel without compiled modules. It must reach a member of this checkout, and then the tests of such
+installations run. The wheels stay in `dist/`.
 """
 
 from __future__ import annotations
@@ -119,6 +120,8 @@ def judge_client(source: Path, home: Path) -> Path:
         member["greeting"] = b"hello"
         place.run("python", "-W", "error", "-c", CLIENT, member.engine.redis_address)
         assert member["copy"] == b"hello"
+    tests = ("tests/package/test_client_wheel.py", "tests/integration/coordinator/test_without_core.py")
+    subprocess.run([sys.executable, "-m", "pytest", "-q", *tests], cwd=ROOT, check=True)
     return wheel
 
 
