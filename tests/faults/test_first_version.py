@@ -3,7 +3,7 @@
 Old and converted members do not talk to each other. So the old ones serve while they are a majority, and writes pause
 from the stop of the second member until two converted ones have a leader. Each round says for how long.
 
-Compiling the first version takes a minute, so this runs in the long version, or where TENURE_FAULTS_ROUNDS says how
+Compiling the first version takes minutes, so this runs in the long version, or where TENURE_FAULTS_ROUNDS says how
 often.
 """
 
@@ -83,7 +83,7 @@ def writes_pause(load: Load, since_ns: int) -> float:
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(900)  # the first round waits for the compiler
 @pytest.mark.parametrize("number", range(1, ROUNDS + 1))
 def test_members_of_the_first_version_are_upgraded_one_after_the_other(
     tmp_path: Path, book: Book, seed: int, first: Path, number: int

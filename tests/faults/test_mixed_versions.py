@@ -132,7 +132,7 @@ def hands(cluster: Cluster, load: Load, sender: int, receiver: int) -> None:
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(900)  # the first one waits for the compiler
 @pytest.mark.parametrize("first", ["former", "this"])
 def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: int, former: Path, first: str) -> None:
     """Fails when frames, messages, votes, promises, log entries or snapshots of one build mean something else, or

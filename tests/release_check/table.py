@@ -27,7 +27,7 @@ def cells(tree: str, result: Result | None) -> tuple[str, ...]:
     return (outcome, *counts, f"{result.seconds / 60:.1f}", "; ".join(notes).replace("|", r"\|"))
 
 
-def verdict(outcomes: set[str]) -> str:
+def conclusion(outcomes: set[str]) -> str:
     if FAILED in outcomes:
         return "The release check FAILED."
     if outcomes & {NOT_RUN, OTHER_TREE, UNFINISHED, SKIPPED}:
@@ -43,4 +43,4 @@ def table(tree: str, results: dict[tuple[str, str], Result | None]) -> str:
     rows.insert(1, tuple("-" * max(width, 3) for width in widths))
     lines = ["| " + " | ".join(map(str.ljust, row, widths)) + " |" for row in rows]
     outcomes = {outcome_for(tree, result) for result in results.values()}
-    return "\n".join([f"Release check of the tree {tree}", "", *lines, "", verdict(outcomes)])
+    return "\n".join([f"Release check of the tree {tree}", "", *lines, "", conclusion(outcomes)])
