@@ -6,7 +6,7 @@ It is filled at import and constant afterwards, so any thread may use it until t
 from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._core.fence cimport Fence
+from tenure._core.fence cimport ClosableFence, Fence
 from tenure._core.read_source cimport (
     Handle, ReadHandle, ReadSource, applied_index, lease_remaining_ns, release, retain, try_get, try_lease_read,
 )
@@ -35,6 +35,8 @@ cdef ReadHandle handle_of(object source):
     """Stores, engines and coordinators are above this layer, so they hand out their handles themselves."""
     if isinstance(source, Fence):
         return ReadHandle(ReadSource(source))
+    if isinstance(source, ClosableFence) and source.read_handle is not None:    # `coordinator.fence`
+        return source.read_handle
     if not hasattr(type(source), "_read_handle"):
         raise TypeError(
             f"tenure_fence_from_object takes a store, an engine or a coordinator of one group, not {type(source).__name__}")

@@ -103,7 +103,7 @@ def test_a_handle_reads_what_was_written(guest, store):
 
 def test_engines_and_coordinators_are_accepted(guest, own):
     own["key"] = b"value"
-    for source in (own.engine, own.coordinator, own.coordinator.kv):
+    for source in (own.engine, own.coordinator, own.coordinator.kv, own.coordinator.fence):
         assert answer(guest, guest.Reader(source), b"key") == b"value"
 
 
