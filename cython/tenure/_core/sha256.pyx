@@ -63,6 +63,8 @@ cdef void sha256_begin(Sha256* hash) noexcept nogil:
 cdef void sha256_add(Sha256* hash, const char* bytes, size_t size) noexcept nogil:
     cdef size_t held = hash.size % SHA256_BLOCK
     cdef size_t part = min(size, SHA256_BLOCK - held)
+    if size == 0:               # an empty password has a null pointer, which memcpy may not be given
+        return
     hash.size += size
     if held:
         memcpy(hash.rest + held, bytes, part)
