@@ -21,7 +21,8 @@ __all__ = ["Connection"]
 
 DIAL_S = 2.0
 GREET_S = 5.0  # after this, a member that accepts connections but never answers is skipped
-POLL_S = 1.0  # how often a wait checks the clock, because socket timeouts ignore a suspend
+# How often a wait wakes up. Socket timeouts ignore a suspend, and a signal need not interrupt the system call.
+POLL_S = 1.0
 # A dead machine sends nothing, and a lock wait may have no timeout. Keepalives notice it within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)
@@ -86,7 +87,7 @@ class Connection:
             self._socket.settimeout(timeout_s)
             self._socket.sendall(request)
             request = b""
-        self._socket.settimeout(None if timeout_s is None else min(timeout_s, POLL_S))
+        self._socket.settimeout(POLL_S if timeout_s is None else min(timeout_s, POLL_S))
         if request:
             self._socket.sendall(request)
         return self._reply()

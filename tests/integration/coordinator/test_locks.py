@@ -369,6 +369,24 @@ def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
         assert gets_it_soon(store)
 
 
+def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit(cluster):
+    """It may come just before the wait begins, or reach another thread as it does here."""
+    elsewhere = "lambda: (input(), signal.raise_signal(signal.SIGINT))"
+    program = f"import threading; threading.Thread(target={elsewhere}, daemon=True).start()\n{INTERRUPTED}"
+    command = [sys.executable, "-c", program, follower(cluster)]
+    with (
+        cluster.leader.lock("nightly", ttl=60),
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as waiter,
+    ):
+        try:
+            assert waiter.stdout.readline() == "begins\n"
+            until(lambda: waiting(cluster))
+            print(file=waiter.stdin, flush=True)
+            assert waiter.stdout.readline() == "interrupted\n"
+        finally:
+            waiter.kill()
+
+
 def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster):
     """Its member does that, since the client is gone: the leader may hear of the end after it has granted the lock."""
     where = dialled("address", follower(cluster))
