@@ -39,8 +39,8 @@ from tenure._storage.error cimport (
     storage_code_of, storage_error_set, storage_exception,
 )
 from tenure._storage.file_seam cimport (
-    OPEN_CREATE, PATH_BYTES, directory_sync, file_close, file_has_lost_name, file_open, file_preallocate, file_rename, file_sync,
-    file_unlink, file_write, path_join,
+    OPEN_CREATE, PATH_BYTES, directory_sync, file_close, file_has_lost_name, file_open, file_preallocate, file_rename,
+    file_sync, file_unlink, file_write, path_join,
 )
 from tenure._storage.format cimport (
     FORMAT_VERSION, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
