@@ -474,16 +474,18 @@ cdef void adopt(Wal* wal, const Scan* scan) noexcept nogil:
     wal.previous = scan.previous
 
 
-cdef bint finish_turning_over(Wal* wal, Scan* unclosed, const Scan* last) noexcept nogil:
-    """A crash came between the new segment and the closing batch of the old one."""
+cdef bint finish_turning_over(Wal* wal, Scan* before_last, const Scan* last) noexcept nogil:
+    """Nothing was written after the new segment's first batch, so the old one's closing batch may be missing or not durable."""
     cdef int result
-    if not cut_tail(wal, unclosed):
+    if not cut_tail(wal, before_last):
         return False
-    adopt(wal, unclosed)
+    if before_last.closed:
+        return True
+    adopt(wal, before_last)
     result = segment_close(wal)
     wal.fd = -1
     if result != 0:
-        wal_fail_errno(wal, result, unclosed.at, unclosed.path)
+        wal_fail_errno(wal, result, before_last.at, before_last.path)
     return result == 0
 
 
@@ -572,7 +574,7 @@ cdef bint hand_over(Wal* wal, Recovery* recovery) noexcept nogil:
 
 
 cdef bint read_segments(
-        Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* unclosed, Scan* last, Recovery* recovery
+        Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* before_last, Scan* last, Recovery* recovery
 ) noexcept nogil:
     cdef size_t i
     cdef uint64_t number = 0
@@ -586,19 +588,19 @@ cdef bint read_segments(
         last.number = number
         if not scan_segment(wal, last, recovery):
             return False
-        if unclosed.fd >= 0 and last.batches > 1:
-            wal_fail(wal, STORAGE_CORRUPT, 0, unclosed.at, unclosed.path)
+        if before_last.fd >= 0 and not before_last.closed and last.batches > 1:
+            wal_fail(wal, STORAGE_CORRUPT, 0, before_last.at, before_last.path)
             return False
         if i + 1 == sequences.size:
             break
         if not note_uses(wal, last.sequence, recovery):
             return False
         number = last.number
-        if last.closed:
+        if i + 2 == sequences.size:
+            number += not last.closed       # the closing batch is still to be written
+            memcpy(before_last, last, sizeof(Scan))
+        elif last.closed:
             file_close(last.fd)
-        elif i + 2 == sequences.size:
-            number += 1         # the closing batch is still to be written
-            memcpy(unclosed, last, sizeof(Scan))
         else:
             wal_fail(wal, STORAGE_CORRUPT, 0, last.at, last.path)
             return False
@@ -608,7 +610,7 @@ cdef bint read_segments(
     return wal.error.code == 0
 
 
-cdef void forget_segments(Wal* wal, Scan* unclosed, Scan* last, Recovery* recovery) noexcept nogil:
+cdef void forget_segments(Wal* wal, Scan* before_last, Scan* last, Recovery* recovery) noexcept nogil:
     cdef size_t i
     for i in range(recovery.groups.size):
         entries_release(&recovery.groups.data[i].found.entries)
@@ -616,7 +618,7 @@ cdef void forget_segments(Wal* wal, Scan* unclosed, Scan* last, Recovery* recove
     for i in range(wal.closed.size):
         wal.closed.data[i].uses.release()
     wal.closed.clear()
-    close_scan(unclosed)
+    close_scan(before_last)
     close_scan(last)
 
 
@@ -627,24 +629,24 @@ cdef void close_scan(Scan* scan) noexcept nogil:
 
 
 cdef bint read_needed_segments(
-        Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* unclosed, Scan* last, Recovery* recovery
+        Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* before_last, Scan* last, Recovery* recovery
 ) noexcept nogil:
     """Read the segments as the next start will: those that an interrupted deletion left are removed, so nothing may
     depend on them.
     """
     cdef size_t needed = first
-    if not read_segments(wal, sequences, first, unclosed, last, recovery):
+    if not read_segments(wal, sequences, first, before_last, last, recovery):
         return False
     while sequences.data[needed] < recovery.oldest_needed:  # <= last.sequence, as every segment says of itself
         needed += 1
     if needed == first:
         return True
-    forget_segments(wal, unclosed, last, recovery)
-    return read_segments(wal, sequences, needed, unclosed, last, recovery)
+    forget_segments(wal, before_last, last, recovery)
+    return read_segments(wal, sequences, needed, before_last, last, recovery)
 
 
-cdef bint repair(Wal* wal, const Vec[uint64_t]* sequences, Scan* unclosed, Scan* last) noexcept nogil:
-    if unclosed.fd >= 0 and not finish_turning_over(wal, unclosed, last):
+cdef bint repair(Wal* wal, const Vec[uint64_t]* sequences, Scan* before_last, Scan* last) noexcept nogil:
+    if before_last.fd >= 0 and last.batches == 1 and not finish_turning_over(wal, before_last, last):
         return False
     # a file cut short gets its blocks back where there are any; without them the next batch begins a new segment
     if last.size < last.capacity and file_preallocate(last.fd, last.capacity) == 0:
@@ -665,23 +667,23 @@ cdef bint repair(Wal* wal, const Vec[uint64_t]* sequences, Scan* unclosed, Scan*
 
 cdef bint recovery_run(Wal* wal, const Vec[uint64_t]* sequences) noexcept nogil:
     cdef Recovery recovery
-    cdef Scan unclosed
+    cdef Scan before_last
     cdef Scan last
     cdef size_t first = sequences.size - 1, i
     cdef bint done
     memset(&recovery, 0, sizeof(recovery))
-    unclosed.fd = last.fd = -1
+    before_last.fd = last.fd = -1
     # segments that are not contiguous with the newest must be left over from a deletion; `oldest_needed` checks that
     while first > 0 and sequences.data[first - 1] + 1 == sequences.data[first]:
         first -= 1
-    done = read_needed_segments(wal, sequences, first, &unclosed, &last, &recovery) and hand_over(wal, &recovery)
+    done = read_needed_segments(wal, sequences, first, &before_last, &last, &recovery) and hand_over(wal, &recovery)
     wal.oldest_needed = recovery.oldest_needed
     if done and wal.read_only:
         wal.sequence = last.sequence
         wal.torn_offset = last.at if last.dirty else 0
     elif done:
-        done = repair(wal, sequences, &unclosed, &last)
-    close_scan(&unclosed)
+        done = repair(wal, sequences, &before_last, &last)
+    close_scan(&before_last)
     close_scan(&last)
     for i in range(recovery.groups.size):
         entries_release(&recovery.groups.data[i].found.entries)

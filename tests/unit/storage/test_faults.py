@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import errno
+import os
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -85,6 +87,31 @@ def test_turning_over_may_fail_at_every_step(open_log, folder, kind, lost):
             assert indexes(log)[:acknowledged] == list(range(1, acknowledged + 1))
             assert len(indexes(log)) <= acknowledged + 1
             append(log, len(indexes(log)) + 1)
+
+
+def test_a_closing_batch_whose_sync_failed_is_written_again(open_log):
+    """Its page may only look clean. Without the batch on the disk, a later loss of power would leave a damaged log."""
+    log = open_log()
+    index = 0
+    while log.tail < 13_000:
+        index += 1
+        append(log, index, 500)
+    first = Path(log.path)
+    file_faults.configure("fail_sync=3:EIO")  # the new segment, the directory, the closing batch
+    with pytest.raises(errors.StorageError):
+        append(log, index + 1, 4000)
+    log.close()
+    file_faults.clear()
+    shown = first.read_bytes()
+    os.utime(first, (0, 0))
+    with open_log() as log:
+        assert Path(log.path) != first
+        assert first.stat().st_mtime > 0
+        assert first.read_bytes() == shown
+        append(log, len(indexes(log)) + 1)
+    os.utime(first, (0, 0))
+    open_log().close()
+    assert first.stat().st_mtime == 0  # a later batch proves that it is durable
 
 
 def test_power_may_fail_before_every_sync(open_log, folder):
