@@ -29,12 +29,23 @@ cdef struct Committed:
     const char* bytes
     uint32_t size
 
+cdef enum Heard:
+    HEARD_SOME = 0
+    HEARD_VOTERS = 1
+    HEARD_ALL = 2
+
+cdef struct Builds:
+    # What a leader knows about the builds that the members run.
+    uint32_t lowest             # the lowest `Evaluation.kinds` among the members that it has heard
+    Heard heard                 # which members these are
+    int64_t trial_ms            # how long all members must know a new kind of change before one is written
+
 cdef struct Evaluation:
     # Builds differ in what they understand: the highest kind of change that this one knows, 1 to 255.
     uint32_t kinds
-    # Every member knows the kinds of changes up to `kinds`, so they may be logged. Until this is called, only the kinds
-    # that every build knows are allowed.
-    void (*agree)(void* self, uint32_t kinds) noexcept nogil
+    # On the leader, after `lead` and at each tick, between entries: the machine decides which kinds of changes it may log, and
+    # may evaluate a change that records this. Until the first call, it logs only the kinds that every build knows.
+    void (*agree)(void* self, const Builds* builds, int64_t now_ms) noexcept nogil
     # Applies one or more consecutive entries as `StateMachine.apply` would, but shows readers only the last state. Stops
     # early at `deadline_ns` (CLOCK_MONOTONIC). Returns how many it applied. 0: nothing changed; apply them one by one.
     size_t (*apply_together)(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil
@@ -79,7 +90,7 @@ cdef struct Evaluation:
     bint (*logged)(void* self, uint64_t index) noexcept nogil
     # The log refused the entry: undo everything evaluated since the last accepted one.
     void (*refused)(void* self) noexcept nogil
-    # Evaluates the removal of some expired keys. True: there are more.
+    # Evaluates the removal of some expired keys, and of other things that are no longer needed. True: there are more.
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
     # The instant at which `collect` has something to do next; INT64_MAX: nothing is scheduled.
     int64_t (*due_ms)(const void* self) noexcept nogil

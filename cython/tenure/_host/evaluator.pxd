@@ -6,7 +6,7 @@ Only the loop thread.
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob
-from tenure._core.evaluation cimport Evaluation
+from tenure._core.evaluation cimport Builds, Evaluation
 from tenure._core.vec cimport Vec
 from tenure._host.member cimport Member
 from tenure._host.waiter cimport Caller, Completion
@@ -33,6 +33,7 @@ cdef struct Evaluator:
     Member* member
     const Evaluation* machine   # its functions; `member.machine.self` is theirs
     uint64_t term               # the term in which this member evaluates; 0 = none
+    Builds builds               # the host keeps it current
     uint64_t last_ticket
     uint64_t last_logged        # the last entry evaluated here, or inherited
     Vec[Request] held           # from `held_from` on: not evaluated yet, nothing overtakes them

@@ -311,6 +311,9 @@ cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
         e.under_way = 0
         e.machine.lead(m.machine.self, e.term, m.raft.log.applied)
         begin_time(e, now_ns)
+        e.machine.agree(m.machine.self, &e.builds, e.now_ms)
+        if e.machine.entry_bytes(m.machine.self):
+            close_batch(e, now_ns)
     return e.term != 0
 
 
@@ -618,6 +621,7 @@ cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noe
     if e.paused.request != NULL:
         return
     check_clock(e, now_ns)
+    e.machine.agree(e.member.machine.self, &e.builds, e.now_ms)
     if monotonic_ns >= e.collect_at_ns and not e.machine.collect(e.member.machine.self, e.now_ms):
         e.collect_at_ns = monotonic_ns + COLLECT_EVERY_NS
     follow_date(e, now_ns, monotonic_ns)

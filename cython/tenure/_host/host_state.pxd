@@ -67,7 +67,6 @@ cdef struct Host:
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity
-    uint32_t agreed             # the kinds of changes that the state machines were allowed to write
 
 
 cdef inline Member* own_member(const Host* host) noexcept nogil:

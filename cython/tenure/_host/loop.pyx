@@ -23,6 +23,7 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.evaluation cimport Builds
 from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._core.queue cimport queue_drained, queue_size
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
@@ -43,7 +44,7 @@ from tenure._host.member cimport (
 from tenure._host.peers.group_sync cimport group_sync_tick
 from tenure._host.peers.identity cimport identity_done, identity_step
 from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
-from tenure._host.peers.peer_info cimport peer_info_agreed, peer_info_tick, greeting_is_due
+from tenure._host.peers.peer_info cimport peer_info_builds, peer_info_tick, greeting_is_due
 from tenure._host.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
 from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
@@ -177,19 +178,15 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         or (r.evaluator != NULL and evaluator_busy(r.evaluator)))
 
 
-cdef void agree(Host* host, int64_t monotonic_ns) noexcept nogil:
-    """Tells the state machines which kinds of changes every member understands."""
-    cdef uint32_t agreed = peer_info_agreed(
-        &host.peer_infos, own_member(host), host.config.trial_ns, monotonic_ns)
-    cdef Member* m
+cdef void note_builds(Host* host) noexcept nogil:
+    """Tells the evaluators which kinds of changes the members understand."""
+    cdef Builds builds
     cdef size_t i
-    if agreed == host.agreed:
-        return
-    host.agreed = agreed
+    peer_info_builds(&host.peer_infos, own_member(host), &builds)
+    builds.trial_ms = host.config.trial_ns // 1000000
     for i in range(host.replicas.size):
-        m = host.replicas.data[i].member
-        if m.machine.evaluation != NULL:
-            m.machine.evaluation.agree(m.machine.self, agreed)
+        if host.replicas.data[i].evaluator != NULL:
+            host.replicas.data[i].evaluator.builds = builds
 
 
 cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
@@ -203,6 +200,7 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
         member_fail(own_member(host), failure, OUTCOME_UNKNOWN)
     if host.replicas.size > 1:
         beat_together(host, count)
+    note_builds(host)
     for i in range(host.replicas.size):
         tick_one(host, &host.replicas.data[i], count, now_ns, monotonic_ns)
     if monotonic_ns >= host.check_ns:        # delayed retries have no other wakeup
@@ -214,7 +212,6 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
         if r != NULL and r.member.snapshots.pinned == 0:
             r.member.snapshots.pinned = r.member.raft.log.applied
     links_tick(&host.peer_links, &host.peer_infos, own_member(host), host.transport, monotonic_ns)
-    agree(host, monotonic_ns)
     if peer_info_tick(&host.peer_infos, own_member(host), monotonic_ns):
         member_status_changed(own_member(host))
     transport_tick(host.transport, monotonic_ns)
@@ -402,6 +399,7 @@ cdef void* loop_body(void* argument) noexcept nogil:
     pace.next_tick_ns = clock_monotonic_ns() + host.config.tick_ns
     pace.skipped = False
     pace.more = True    # the recovered log waits to be applied
+    note_builds(host)   # a sole voter leads before its first tick
     while True:
         one_pass(host, &pace)
         # acquire: pairs with the release in host_stop

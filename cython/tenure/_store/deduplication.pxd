@@ -26,6 +26,7 @@ refused. To builds that do not check it this is a number like any other.
 
     request    language u8 = 3, session u64, then numbers (codec.pxd): number, below (padded in a repetition);
                a request in another language
+    last word  language u8 = 3, session u64: the session has ended, and needs no answers (old_answers.pxd)
     state      of the group's own database: key "once" and the session;
                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
@@ -61,6 +62,10 @@ cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nog
 
 cdef inline uint64_t number_for_client(uint64_t number, uint64_t digest) noexcept nogil:
     return <uint64_t>1 << 61 | number << DIGEST_BITS | (digest & ((1 << DIGEST_BITS) - 1))
+
+
+cdef inline bint ends_session(const char* request, uint32_t size) noexcept nogil:
+    return size == HEAD_BYTES and request[0] == HEAD_NAME
 
 
 cdef inline bint is_padded(const char* end) noexcept nogil:

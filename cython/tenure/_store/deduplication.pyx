@@ -15,6 +15,7 @@ from tenure._store.elements cimport (
 )
 from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
 from tenure._store.node cimport OWN_DATABASE, Item, Key
+from tenure._store.old_answers cimport drop_answers
 from tenure._store.store cimport Deduplication, Store, store_atomic_write, store_changed, store_undo
 
 
@@ -208,11 +209,15 @@ cdef int evaluate_deduplicated(
     cdef Key inside = take_head(request, size, &o.number, &o.below)
     cdef uint64_t below, highest
     cdef int code
-    if inside.size == 0:
+    if inside.size == 0 and not ends_session(request, size):
         return EVALUATION_MALFORMED
-    o.repeated = is_padded(inside.bytes)
     memcpy(o.name, b"once", 4)
     memcpy(o.name + 4, request + 1, 8)
+    if inside.size == 0:
+        store_atomic_write(s, wall_ms, NULL)
+        drop_answers(s, session_key(o))
+        return EVALUATION_DONE
+    o.repeated = is_padded(inside.bytes)
     if take_kept(s, session_key(o), o.number, answer):
         return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY     # the answer is not kept, or does not fit
     below = finished_below(s, session_key(o), &highest)

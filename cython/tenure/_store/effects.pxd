@@ -43,7 +43,7 @@ cdef struct Head:
     # apply.
     uint64_t most_value
     uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_WRITE; 0: there is no room
-    uint32_t kinds              # the highest kind of effect that every member knows; 0: those that all builds know
+    uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
     # The element that was written last, in `written`: another one of its collection needs no key.
     size_t element_end          # 0: none in this atomic write
     size_t element_key          # where its key begins, with the size in front

@@ -8,7 +8,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_wall_ms
-from tenure._core.evaluation cimport EVALUATION_DONE
+from tenure._core.evaluation cimport EVALUATION_DONE, HEARD_ALL, HEARD_SOME, Builds
 from tenure._core.state_machine cimport NativeMachine, StateMachine
 from tenure._core.vec cimport Vec
 
@@ -49,9 +49,20 @@ cdef class HostByHand:
         self.term += 1
         self.machine.evaluation.lead(self.machine.self, self.term, self.index)
 
-    def agree(self, uint32_t kinds) -> None:
-        """All members know the kinds of effects up to this one."""
-        self.machine.evaluation.agree(self.machine.self, kinds)
+    def agree(self, uint32_t kinds, *, bint all_heard=True, int64_t trial_ms=0, int64_t now_ms=0) -> None:
+        """The members that were heard know the kinds of effects up to this one; commits what follows from it."""
+        cdef Builds builds
+        builds.lowest = kinds
+        builds.heard = HEARD_ALL if all_heard else HEARD_SOME
+        builds.trial_ms = trial_ms
+        self.machine.evaluation.agree(self.machine.self, &builds, now_ms)
+        self.commit()
+
+    def collect(self, int64_t now_ms) -> None:
+        """Remove all that has expired or is no longer needed at this instant of the group's time, and commit."""
+        while self.machine.evaluation.collect(self.machine.self, now_ms):
+            self.commit()
+        self.commit()
 
     def follow_date(self, int64_t now_ms, int64_t wall_ms) -> None:
         """The voters' wall clocks say `wall_ms` at this instant of the group's time; commits what follows from it."""

@@ -14,7 +14,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MOST_TOGETHER, Committed, Evaluation,
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MOST_TOGETHER, Builds, Committed, Evaluation,
 )
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
 from tenure._store.blocked_requests cimport (
@@ -32,7 +32,9 @@ from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport (
     Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
 )
+from tenure._store.level cimport level_follow, level_load, level_record
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.old_answers cimport sweep_answers
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
@@ -175,8 +177,8 @@ cdef bint machine_understands(const void* self, const char* entry, uint32_t size
     return effects_check(entry, size)
 
 
-cdef void machine_agree(void* self, uint32_t kinds) noexcept nogil:
-    (<Store*>self).head.kinds = kinds
+cdef void machine_agree(void* self, const Builds* builds, int64_t now_ms) noexcept nogil:
+    level_follow(<Store*>self, builds, now_ms)
 
 
 cdef void machine_clock(void* self, int64_t ahead_ns) noexcept nogil:
@@ -203,6 +205,7 @@ cdef void machine_date(void* self, int64_t now_ms, int64_t wall_ms) noexcept nog
 
 cdef void machine_lead(void* self, uint64_t term, uint64_t applied) noexcept nogil:
     store_lead(<Store*>self, term, applied)
+    level_load(<Store*>self)
 
 
 cdef void machine_follow(void* self) noexcept nogil:
@@ -283,6 +286,7 @@ cdef void machine_forget(void* self, uint64_t ticket) noexcept nogil:
 
 
 cdef Blob* machine_entry(void* self, bint* failed) noexcept nogil:
+    level_record(<Store*>self)
     return store_entry(<Store*>self, failed)
 
 
@@ -328,7 +332,9 @@ cdef bint drop_ended(Store* s, bint* room) noexcept nogil:
 cdef bint machine_collect(void* self, int64_t now_ms) noexcept nogil:
     cdef bint room = True
     store_atomic_write(<Store*>self, now_ms, NULL)
-    return drop_ended(<Store*>self, &room) and room     # without room: later
+    if drop_ended(<Store*>self, &room):
+        return room             # without room: later
+    return sweep_answers(<Store*>self)
 
 
 cdef int64_t machine_due_ms(const void* self) noexcept nogil:

@@ -37,6 +37,19 @@ cdef struct Deduplication:
     uint8_t paused_language     # of the request inside
     uint8_t repeated            # it is marked as a repetition
 
+cdef struct Sweep:
+    # The search for answers that nobody needs; see old_answers.pxd.
+    uint64_t version            # a session that has not changed since this version is idle
+    int64_t marked_ms           # when that was the newest; 0: not in this term
+    char session[12]            # the key that was visited last, or a key before all sessions
+    bint has_begun
+
+cdef struct Level:
+    # See level.pxd.
+    uint64_t reached
+    uint64_t tried              # 0: there is no trial
+    uint64_t since_ms
+
 cdef struct Store:
     Space* space
     Versions* versions
@@ -49,6 +62,10 @@ cdef struct Store:
     uint8_t paused_language     # of the paused request (machine.pyx); 0 = none
     void* paused                # ... and its state, which that language owns
     Deduplication dedup
+    Sweep sweep
+    Level level                 # as this leader sees it
+    bint level_differs          # ... from its record in the head
+    int64_t level_differs_ms    # since when
     Vec[Listener] listeners
     uint32_t holders            # references: the host's and the readers'
     int64_t differs_ms          # since when, by the group's time, wall clocks have said another date; 0 = they do not

@@ -227,7 +227,7 @@ cdef uint64_t store_digest(const Store* s) noexcept nogil:
 
 cdef void store_lead(Store* s, uint64_t term, uint64_t applied) noexcept nogil:
     s.term = term
-    s.head.now_ms = s.differs_ms = 0
+    s.head.now_ms = s.differs_ms = s.sweep.marked_ms = 0
     s.last_index = applied
     s.head.written = &s.entry
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)

@@ -31,7 +31,7 @@ from tenure.coordinator.connection import Connection
 from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
 from tenure.coordinator.repetitions import as_repetition
-from tenure.coordinator.sessions import REPEATED_S, Session
+from tenure.coordinator.sessions import REPEATED_S, SMALL_ANSWER_BYTES, Session
 from tenure.coordinator.signals import is_from_signal_handler
 from tenure.coordinator.thread_pool import ThreadPool
 from tenure.engine.addresses import dialled
@@ -59,6 +59,7 @@ CALL_S = 10.0
 PAUSE_S = 0.05
 EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
 EXPLANATION_KEPT_S = 1.0
+LAST_WORD_S = 0.25  # the longest that `close` waits for the group
 NO_LEADER_REASON = re.compile(rb"^no_leader_reason:(.*)\r$", re.MULTILINE)
 ANY_FATE = "it may take effect now, later or never"
 NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
@@ -127,6 +128,7 @@ class Own:
 
     def __init__(self) -> None:
         self.session = Session()
+        self.had_large_answer = False
         self.idle: list[Connection] = []
         self.here = Here()
         self.waiting: set[Caller] = set()
@@ -179,6 +181,8 @@ class Remote(CommandReads):
 
     def _call(self, session: Session, request: bytes, timeout_s: float | None) -> ProposalResult:
         answer = session.once(request, lambda numbered: self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
+        if len(answer) > SMALL_ANSWER_BYTES:
+            self._own.get().had_large_answer = True
         return ProposalResult(0, 0, answer)
 
     async def in_thread(self, call: Callable[[], T], *, waits: bool = False) -> T:
@@ -367,8 +371,21 @@ class Remote(CommandReads):
 
     def close(self) -> None:
         """Close all connections. Requests in progress are still answered, but waits for locks are cancelled."""
-        self._closed = True
         own = self._own.get()
+        try:
+            self._end_session(own)
+        finally:
+            self._closed = True
+            self._end_connections(own)
+
+    def _end_session(self, own: Own) -> None:
+        """Free the memory of large answers now. Without this request, the leader frees it some minutes later."""
+        if own.had_large_answer and own.session.is_idle():
+            own.had_large_answer = False
+            with contextlib.suppress(TenureError):
+                self.ask([b"TENURE.CALL", own.session.last_word()], LAST_WORD_S)
+
+    def _end_connections(self, own: Own) -> None:
         self._end_idle(own)
         for caller in list(own.waiting):
             caller.leave()

@@ -1,7 +1,8 @@
 """`Session`: numbers writes, so that one that is resent after a lost answer is executed only once.
 
 The leader keeps what it answered to a numbered request that changed something, and a retry gets the same answer. Each
-request also carries the lowest number that the session still waits for, and the leader drops earlier answers.
+request also carries the lowest number that the session still waits for, and the leader drops earlier answers. The last
+answers are dropped by the session's last word, or some minutes after its end.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
 
-__all__ = ["REPEATED_S", "Session"]
+__all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 
 T = TypeVar("T")
 
+NUMBERED = b"\x03"  # the language of numbered requests
+SMALL_ANSWER_BYTES = 64  # the group keeps such an answer in any case
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
 UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
@@ -36,6 +39,14 @@ class Session:
         self._last = 0
         self._oldest = 1  # no earlier number is open
         self._open: dict[int, float] = {}  # until when each request may arrive at a member
+
+    def is_idle(self) -> bool:
+        """Whether no caller waits for an answer."""
+        return math.inf not in list(self._open.values())
+
+    def last_word(self) -> bytes:
+        """The request that drops this session's stored answers. Anybody may send it once the session has ended."""
+        return NUMBERED + self._id.to_bytes(8, "little")
 
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
         """Give a request its number and pass it to `send`, which may send it any number of times.

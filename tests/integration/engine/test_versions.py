@@ -18,6 +18,7 @@ from tenure.errors import MemberFailed
 from .cluster import CLUSTER_ID, FAST
 
 LATER_KIND = b"\x01\x01\x7f\x00\x03key"  # of an effect that this build does not know
+SET_BY_OLDER_BUILD = b"\x01\x01\x03\x00\x03old\x00\x01x"
 KEY = b"a key that is too long to be written twice"
 TWO_FIELDS = encode((b"HSET", KEY, b"one", b"1", b"two", b"2"))
 
@@ -28,19 +29,65 @@ def entries(folder):
     return groups[0].entries
 
 
-@pytest.mark.parametrize("trial_s", [0.5, 3600.0])
-def test_a_new_kind_of_change_is_written_when_all_have_known_it_for_long_enough(clusters, trial_s):
-    """Fails when it is never written, or while a member may still go back to the former version."""
-    made = clusters(3, machine=KeyValueMachine, config=dataclasses.replace(FAST, upgrade_trial_s=trial_s))
+def write_and_see_new_kind(made):
+    """Write two fields and close the cluster. Returns whether the log has them in the newer, shorter form."""
     leader = made.leader()
-    leader.propose(TWO_FIELDS, timeout=10)
-    time.sleep(1.5)
     leader.propose(encode((b"DEL", KEY)), timeout=10)
     leader.propose(TWO_FIELDS, timeout=10)
     id = leader.member_id
     made.close()
-    keys = [entry.data.count(KEY) for entry in entries(made.folder / str(id)) if b"one" in entry.data]
-    assert keys == ([2, 1] if trial_s < 1 else [2, 2])
+    return [entry.data.count(KEY) for entry in entries(made.folder / str(id)) if b"one" in entry.data][-1] == 1
+
+
+def upgraded(clusters, trial_s):
+    """A group of one whose state was written by a build that keeps no level."""
+    made = clusters(1, machine=KeyValueMachine, config=dataclasses.replace(FAST, upgrade_trial_s=trial_s))
+    made.leader()
+    made.close()
+    lead_as_older_build(made)
+    return made
+
+
+def lead_as_older_build(made):
+    with WriteAheadLog(made.folder / "1", CLUSTER_ID, 1) as log:
+        group = log.recovered()[0]
+        term, index = group.hard.term + 1, group.entries[-1].index + 1
+        log.add(0, hard=(term, 1, index, *group.hard[3:]), entries=[(term, index, SET_BY_OLDER_BUILD)])
+        log.flush()
+
+
+def test_a_new_group_begins_at_its_founders_level_and_keeps_it(clusters):
+    """Fails when a new group waits for a trial, or when a restart or an absent member takes its level away."""
+    made = clusters(3, machine=KeyValueMachine)
+    assert write_and_see_new_kind(made)
+    made.start(1)
+    made.start(2)
+    assert write_and_see_new_kind(made)
+
+
+def test_the_trial_of_an_upgrade_goes_on_through_restarts(clusters):
+    """Fails when each process begins the trial anew, or when a member could no longer go back during it."""
+    made = upgraded(clusters, 1.5)
+    began = time.monotonic()
+    while True:
+        assert time.monotonic() < began + 30, "the trial never ended"
+        made.start(1)
+        if write_and_see_new_kind(made):
+            break
+        time.sleep(0.2)
+    assert time.monotonic() - began > 1.4
+
+
+def test_the_trial_begins_again_after_an_older_build_has_led(clusters):
+    """Fails when the time that a group has spent downgraded counts as its trial."""
+    made = upgraded(clusters, 1.5)
+    made.start(1)
+    write_and_see_new_kind(made)
+    lead_as_older_build(made)
+    time.sleep(1.6)
+    began = time.monotonic()
+    made.start(1)
+    assert not write_and_see_new_kind(made) or time.monotonic() - began > 1.4
 
 
 def test_a_log_of_a_newer_version_stops_the_member_and_is_left_whole(clusters, caplog):

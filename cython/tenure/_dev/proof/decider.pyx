@@ -6,6 +6,7 @@ from libc.stdlib cimport calloc, free, strtoll
 from libc.string cimport memset
 
 from tenure._core.blob cimport blob_new, blob_release
+from tenure._core.evaluation cimport HEARD_ALL
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_OK, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.evaluator cimport (
@@ -91,9 +92,12 @@ cdef bint decider_begin(World* w, Member* m) noexcept nogil:
     if d.stage.machine.self == NULL or d.stage.gauges == NULL:
         return False
     d.stage.machine.evaluation.limit(d.stage.machine.self, UINT64_MAX, UINT64_MAX)
-    d.stage.machine.evaluation.agree(d.stage.machine.self, d.stage.machine.evaluation.kinds)
     d.evaluator = evaluator_new(&d.stage)
-    return d.evaluator != NULL
+    if d.evaluator == NULL:
+        return False
+    d.evaluator.builds.lowest = d.stage.machine.evaluation.kinds
+    d.evaluator.builds.heard = HEARD_ALL
+    return True
 
 
 cdef void decider_end(World* w, Member* m) noexcept nogil:

@@ -3,6 +3,7 @@
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
+from tenure._core.evaluation cimport Builds
 from tenure._core.vec cimport Vec
 from tenure._host.member cimport Member
 from tenure._net.handshake cimport Refusal, Refused
@@ -64,9 +65,6 @@ cdef struct PeerInfos:
     uint64_t told_nonce         # what the last greetings said of this host
     bint told_blank
     bint told_leads
-    uint32_t known              # kinds of changes that all members know, and since when (CLOCK_MONOTONIC)
-    int64_t known_since_ns
-    uint32_t agreed             # ... those that they have known for long enough
 
 # Builds the greeting that `m` sends to a peer.
 cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil
@@ -85,10 +83,11 @@ cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogi
 cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
 # Whether that host's roster concerns this member's group. Also true if either has no group yet.
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
+# Whether any host has lately greeted this one as a voter or a learner.
+cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil
 cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept nogil
-# The highest kind of change that may be written: every member of the configuration has said that it knows it, for `trial_ns`
-# without a break. 0: only what every build knows.
-cdef uint32_t peer_info_agreed(PeerInfos* a, const Member* m, int64_t trial_ns, int64_t monotonic_ns) noexcept nogil
+# Sets `lowest` and `heard` from the greetings of the configuration's members.
+cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) noexcept nogil
 # Call periodically. True if the report has changed.
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil
 # The last report: see `make_report`. Null without memory.

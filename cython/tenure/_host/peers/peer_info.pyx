@@ -14,6 +14,7 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.evaluation cimport HEARD_ALL, HEARD_SOME, HEARD_VOTERS
 from tenure._host.peers.roster cimport RosterEntry, roster_find
 from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
 from tenure._net.transport cimport PeerStatistics, transport_statistics
@@ -166,28 +167,29 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
 
 # ---- what follows from it
 
-cdef uint32_t known_to(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count) noexcept nogil:
-    cdef uint32_t known = kinds_of(m)
+cdef bint hear(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
+    """Lower `lowest` to what these members know. Returns whether all of them have greeted."""
+    cdef bint all_heard = True
     cdef const PeerInfo* one
     cdef int32_t i
     for i in range(count):
-        if ids[i] != m.id:
-            one = peer_info_of(a, ids[i])
-            known = min(known, <uint32_t>one.greeting.kinds if one != NULL and one.greeted else 0)
-    return known
+        one = peer_info_of(a, ids[i])
+        if ids[i] == m.id:
+            continue
+        if one != NULL and one.greeted:
+            builds.lowest = min(builds.lowest, <uint32_t>one.greeting.kinds)
+        else:
+            all_heard = False
+    return all_heard
 
 
-cdef uint32_t peer_info_agreed(PeerInfos* a, const Member* m, int64_t trial_ns, int64_t monotonic_ns) noexcept nogil:
+cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) noexcept nogil:
     cdef const Configuration* c = &m.raft.configuration
-    cdef uint32_t known = min(
-        min(known_to(a, m, c.voters, c.voters_count), known_to(a, m, c.outgoing, c.outgoing_count)),
-        min(known_to(a, m, c.learners, c.learners_count), known_to(a, m, c.learners_next, c.learners_next_count)))
-    if known != a.known:
-        a.known = known
-        a.known_since_ns = monotonic_ns
-    if known < a.agreed or monotonic_ns - a.known_since_ns >= trial_ns:
-        a.agreed = known
-    return a.agreed
+    cdef bint voters, learners
+    builds.lowest = kinds_of(m)
+    voters = hear(a, m, c.voters, c.voters_count, builds) & hear(a, m, c.outgoing, c.outgoing_count, builds)
+    learners = hear(a, m, c.learners, c.learners_count, builds)     # `learners_next` are outgoing voters
+    builds.heard = HEARD_SOME if not voters else HEARD_ALL if learners else HEARD_VOTERS
 
 
 cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil:
@@ -203,6 +205,16 @@ cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) no
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil:
     cdef const PeerInfo* one = peer_info_of(a, id)
     return m.raft.group_nonce == 0 or (one != NULL and one.greeted and one.greeting.nonce == m.raft.group_nonce)
+
+
+cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil:
+    cdef const PeerInfo* one
+    cdef size_t i
+    for i in range(a.all.size):
+        one = &a.all.data[i]
+        if one.greeted and one.greeting.counted in (AS_VOTER, AS_LEARNER) and clock_monotonic_ns() - one.greeted_ns < FRESH_NS:
+            return True
+    return False
 
 
 cdef bint is_of_another_group(const PeerInfo* one, uint64_t own) noexcept nogil:

@@ -301,8 +301,8 @@ cdef bint may_ask(Key request, bint waits) noexcept nogil:
     if waits:
         return language == LANGUAGE_LOCK
     if language == LANGUAGE_DEDUPLICATED:
-        if request.size < 9:
-            return False
+        if request.size <= 9:
+            return request.size == 9        # a session's last word
         r.at += 9
         take_number(&r)
         take_number(&r)
