@@ -10,21 +10,23 @@ waits until it ends.
 **A new id.** The leader assigns one to a voter that lost its disk. The host is blank, so it has no state to carry over.
 
 **An id that peers dial.** The settings may still name an id that was retired after an earlier lost disk. If the group no
-longer knows a blank host's id but dials it under another, the host takes that one.
+longer knows a blank host's id but dials it under another, the host takes that one. The settings may be as outdated about all
+other members, so that the host cannot ask any of them. Then it takes a later id that its settings do not name.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, strlen
 
+from tenure._core.clock cimport clock_monotonic_ns
 from tenure._host.gauges cimport gauge_set
 from tenure._host.member cimport Member
 from tenure._host.peers.links cimport links_rename
-from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_of, peer_info_forget
-from tenure._host.peers.roster cimport RosterEntry, roster_claim
+from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_forget, peer_info_is_counted, peer_info_of
+from tenure._host.peers.roster cimport RosterEntry, roster_claim, roster_find
 from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
-from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_STALE, REFUSAL_TARGET
-from tenure._net.transport cimport transport_set_identity
+from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, REFUSAL_TARGET
+from tenure._net.transport cimport PeerStatistics, transport_set_identity, transport_statistics
 from tenure._raft.admission cimport raft_note_acknowledged
 from tenure._raft.membership cimport raft_rename
 from tenure._raft.membership_status cimport raft_is_blank
@@ -34,14 +36,30 @@ from tenure._storage.error cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000
+    UNREACHED_NS = 5000000000       # longer than it takes to dial a host that is where the settings say
+
+
+cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
+    """Whether this host does not know the caller, or has no address at which it answers."""
+    cdef PeerStatistics link
+    if not transport_statistics(i.transport, caller.id, &link):
+        return True
+    return (
+        not link.connected and caller.there.code in (REFUSAL_NONE, REFUSAL_TARGET)
+        and clock_monotonic_ns() - caller.here_since_ns > UNREACHED_NS
+    )
 
 
 cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogil:
     """Whether `host`, which does not know this host's id, may be dialling it under another id."""
     cdef const PeerInfo* one = peer_info_of(i.peer_infos, host)
+    if to == 0 or to == i.member.id or not raft_is_blank(i.member.raft) or i.wanted_id != 0 or one == NULL:
+        return False
+    if one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0:
+        return True
     return (
-        to != 0 and to != i.member.id and raft_is_blank(i.member.raft) and i.wanted_id == 0
-        and one != NULL and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0
+        to > i.member.id and roster_find(&i.peer_links.roster, to) == NULL and cannot_ask(i, one)
+        and not peer_info_is_counted(i.peer_infos)
     )
 
 
