@@ -31,12 +31,14 @@ class Relay:
     Attributes:
         address: where clients reach it.
         keeps: is asked for each write whether it is kept back.
+        copies: is asked for each write that is kept back whether the member gets it now, too. Its answer is lost.
         kept: the commands that were kept back.
     """
 
     def __init__(self, member_port: int) -> None:
         self.member_port = member_port
         self.keeps: Callable[[], bool] = lambda: False
+        self.copies: Callable[[], bool] = lambda: False
         self.kept: queue.Queue[list[bytes]] = queue.Queue()
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
@@ -79,6 +81,9 @@ class Relay:
                 while command := next_command(commands):
                     if command[0] in WRITES and self.keeps():
                         self.kept.put(command)
+                        if self.copies():
+                            with contextlib.suppress(EOFError):
+                                self.deliver(command)
                         break
                     member.sendall(encode(*command))
                 member.shutdown(socket.SHUT_RDWR)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
 from tests.slowness import fast_enough
 from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
+from tests.soak.hosts import campaign as hosts
 
 
 @pytest.mark.long
@@ -43,3 +45,15 @@ def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
     assert "gone after 1.00" in str(judge_expiries([expiring((1.0, False))]))
     assert "still there" in str(judge_expiries([expiring((4.0, True))]))
     assert "there again" in str(judge_expiries([expiring((2.1, False), (2.2, True))]))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: int, long: bool) -> None:
+    """Fails when a member stays stopped, or when forks, late copies or a member's return change an answer."""
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("mounting small disks needs root")
+    result = hosts.run(tmp_path, operations=100_000 if long else 0, rounds=4 if long else 1, seconds=600.0, seed=seed)
+    print(result)
+    assert not result.wrong, "\n\n".join(result.wrong)
+    assert min(result.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0

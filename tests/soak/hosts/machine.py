@@ -1,0 +1,124 @@
+"""A machine of the campaign: a small disk, and a service whose workers share the member on it."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import urllib.request
+from typing import TYPE_CHECKING, Any
+
+from tests.faults.cluster import PACKAGES, ROOT
+from tests.integration.sharing.workers import keepers, until
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+DISK_BYTES = 32 << 20
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def launch(folder: Path, **given: Any) -> subprocess.Popen[bytes]:
+    """Start a process of `service.py`."""
+    with (folder / f"{given['name']}.log").open("a") as log:
+        return subprocess.Popen(
+            [sys.executable, "-m", "tests.soak.hosts.service", json.dumps(given | {"folder": str(folder)})],
+            cwd=ROOT,
+            env=os.environ | {"PYTHONPATH": f"{PACKAGES}:{ROOT}"},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=log,
+        )
+
+
+def finish(folder: Path, name: str, service: subprocess.Popen[bytes]) -> None:
+    """End a service in good order, so that its histories are complete."""
+    (folder / f"over-{name}").touch()
+    service.communicate(timeout=60)
+    assert service.returncode == 0, f"the service {name} ended with {service.returncode}; see its log"
+
+
+class Machine:
+    """Mounting its disk needs root."""
+
+    def __init__(self, folder: Path, **given: Any) -> None:
+        self.folder, self.given = folder, given
+        self.disk = folder / f"disk-{given['id']}"
+        self.directory = self.disk / "data"
+        self.starts = 0
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self.disk.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", self.disk], check=True)
+
+    @property
+    def name(self) -> str:
+        return f"m{self.given['id']}-{self.starts}"
+
+    def launch(self, role: str) -> subprocess.Popen[bytes]:
+        process = launch(self.folder, **self.given, role=role, name=self.name, directory=str(self.directory))
+        self.processes.append(process)
+        return process
+
+    def start(self) -> None:
+        """With the same arguments every time."""
+        self.starts += 1
+        self.holder = self.launch("holder")
+        assert self.holder.stdout.readline(), f"the member of {self.name} did not start; see its log"
+        self.service = self.launch("attached")
+
+    def stop(self) -> None:
+        finish(self.folder, self.name, self.service)
+        if self.holder.poll() is None:
+            self.holder.communicate(timeout=60)
+        until(lambda: not keepers(self.directory))
+
+    def reload(self) -> None:
+        """New workers begin before the old ones end."""
+        name, old = self.name, self.service
+        self.starts += 1
+        self.service = self.launch("attached")
+        until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))
+        finish(self.folder, name, old)
+
+    def kill_holder(self) -> None:
+        until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # they start the next one
+        if self.holder.poll() is None:
+            self.holder.kill()
+            self.holder.communicate()
+        else:
+            os.kill(until(lambda: keepers(self.directory))[0], signal.SIGKILL)
+
+    def fill_disk(self) -> None:
+        with contextlib.suppress(OSError), (self.disk / "filler").open("ab", buffering=0) as filler:
+            for _ in range(DISK_BYTES >> 12):
+                filler.write(bytes(1 << 12))
+
+    def free_disk(self) -> None:
+        (self.disk / "filler").unlink()
+
+    def lose_disk(self) -> None:
+        self.stop()
+        shutil.rmtree(self.directory)
+        self.start()
+
+    def ask(self, path: str = "status") -> dict[str, Any]:
+        """The admin endpoint's answer; empty while no process holds the member."""
+        try:
+            with DIRECT.open(f"http://{self.given['admin']}/{path}", timeout=5) as reply:
+                return json.load(reply)
+        except (OSError, ValueError):
+            return {}
+
+    def close(self) -> None:
+        for process in self.processes:
+            if process.poll() is None:
+                process.kill()
+                process.communicate()
+        for pid in keepers(self.directory):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        subprocess.run(["umount", "--lazy", self.disk], check=True)
