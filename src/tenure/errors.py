@@ -334,9 +334,10 @@ class ForkedProcess(Refused):
 
 
 class MemberFailed(Refused):
-    """The member has stopped in this process and will not start again.
+    """The member has stopped.
 
-    Remove the cause, then restart the process. `cause` is the code of the error that stopped the member.
+    Remove the cause, then restart the process. `cause` is the code of the error that stopped the member. After a full
+    disk, an I/O error, or a lack of memory or descriptors, `tenure.open` needs no restart: it opens the member again.
     """
 
     code = "member_failed"

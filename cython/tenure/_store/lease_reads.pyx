@@ -30,6 +30,8 @@ from tenure._store.native_reads cimport point_at_reader
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
 
+import gc
+
 from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer
 
@@ -83,6 +85,17 @@ cdef class LeaseReads:
             self.fence = fence
         elif isinstance(machine, ReaderCell):
             self.cell = machine
+
+    def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
+        """Read from the member that follows a failed one, whose fence never holds again."""
+        former = [self.fence, self.view]
+        # Without a GIL, a reader may be between its load of a field and its reference. It must neither meet a freed object,
+        # nor the new fence with the old view. A collection stops all threads outside such steps, and only it frees a cycle.
+        former.append(former)
+        self.fence.close()
+        self.view = machine.view
+        gc.collect(0)
+        self.fence = fence
 
     cdef inline View fenced_view(self, timeout):
         """The view to read from if a lease covers this instant, else None."""

@@ -86,13 +86,21 @@ cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
         source.point_at(&target, reader)
 
 
+cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
+    """`owner` keeps the fence of `target` alive, unless `source` does."""
+    target.get = get
+    target.view = <void*>view
+    source.point_at(&target, (view, owner))
+
+
 def member_source(Fence fence not None, machine):
     """The source for a member in this process. It has keys if `machine` is the store."""
     cdef ReadSource source = ReadSource(fence)
-    cdef ReadTarget target = source.own_target()
     if isinstance(machine, KeyValueMachine):
-        view = (<KeyValueMachine>machine).view
-        target.get = get
-        target.view = <void*>view
-        source.point_at(&target, view)
+        point_at_store(source, source.own_target(), (<KeyValueMachine>machine).view, None)
     return source
+
+
+def point_at_member(ReadSource source not None, ReadSource member not None, KeyValueMachine machine not None):
+    """Make `source` show the member whose own source is `member`."""
+    point_at_store(source, member.own_target(), machine.view, member)

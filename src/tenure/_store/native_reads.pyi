@@ -1,4 +1,6 @@
 from tenure._core.fence import Fence
 from tenure._core.read_source import ReadSource
+from tenure._store.machine import KeyValueMachine
 
 def member_source(fence: Fence, machine: object) -> ReadSource: ...
+def point_at_member(source: ReadSource, member: ReadSource, machine: KeyValueMachine) -> None: ...

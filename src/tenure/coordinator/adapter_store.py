@@ -9,12 +9,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from tenure.config import Config
+from tenure.coordinator.keyvalue import KeyValue
 from tenure.engine.protocol import State, healthy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure.coordinator.coordinator import Coordinator
+    from tenure.coordinator.member_store import Store
 
 __all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
 
@@ -93,15 +95,16 @@ class StoreSpace:
 
     expires = True
 
-    def __init__(self, coordinator: Coordinator, database: int = OWN) -> None:
-        self._engine = coordinator.engine
-        self._transactions = coordinator.kv.transactions
+    def __init__(self, coordinator: Coordinator | Store, database: int = OWN) -> None:
+        """Over a `Store`, the space follows a member that is opened again."""
+        self._owner = coordinator
+        self._transactions = (coordinator if isinstance(coordinator, KeyValue) else coordinator.kv).transactions
         self._database = database
 
     @property
     def config(self) -> Config:
         """The settings of this member."""
-        config: Config = getattr(self._engine, "config", None) or Config()
+        config: Config = getattr(self._owner.engine, "config", None) or Config()
         return config
 
     def date_ms(self) -> int:
@@ -111,12 +114,12 @@ class StoreSpace:
     @property
     def leads(self) -> bool:
         """See `Space`."""
-        return self._engine.state is State.LEADER
+        return self._owner.engine.state is State.LEADER
 
     @property
     def healthy(self) -> bool:
         """Whether this member takes part and knows a leader, as `/health` says."""
-        return healthy(self._engine)
+        return healthy(self._owner.engine)
 
     def instant(self, *, consistent: bool = True) -> Reader | None:
         """See `Space`. Succeeds if the lease is valid or `consistent` is false."""

@@ -7,7 +7,7 @@ machine's clock, the leader settles it first, so that no other member can show t
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._store.reading import UNDECIDED
 from tenure.coordinator import commands
@@ -35,7 +35,15 @@ __all__ = ["MemberBackend"]
 NEVER_SETTLED = "the leader did not decide in time whether a key has expired"
 
 
-def watched_view(coordinator: Dispatcher, machine: KeyValueMachine) -> View:
+class Member(NamedTuple):
+    """A coordinator, and the machine that its fences cover."""
+
+    coordinator: Dispatcher
+    machine: KeyValueMachine
+
+
+def watched_view(current: list[Member]) -> View:
+    coordinator, machine = current[0]
     coordinator.check()
     if coordinator.engine.state in {State.CLOSED, State.FAILED}:
         raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
@@ -46,9 +54,14 @@ class MemberBackend(Backend):
     """A coordinator, and the machine that its engine applies commands to."""
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        self._current = [Member(coordinator, machine)]  # a list, so that the alarm need not refer to this object
+        self._alarm = Alarm(partial(watched_view, self._current))
+        self.move_to(coordinator, machine)
+
+    def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""
+        self._current[0] = Member(coordinator, machine)
         self._coordinator = coordinator
-        self._machine = machine
-        self._alarm = Alarm(partial(watched_view, coordinator, machine))
         self.lease_source = (coordinator.fence, machine)
 
     def check(self) -> None:
@@ -62,23 +75,24 @@ class MemberBackend(Backend):
 
     def count(self) -> int:
         """See `Backend`."""
-        return self._machine.count()
+        return self._current[0].machine.count()
 
     def state_hash(self) -> int:
         """See `Backend`."""
-        return self._machine.state_hash
+        return self._current[0].machine.state_hash
 
     def date_ms(self) -> int:
         """See `Backend`."""
-        return self._machine.date_ms()
+        return self._current[0].machine.date_ms()
 
     def hold_now(self, database: int, *, fenced: bool) -> HeldState | None:
         """See `Backend`."""
+        coordinator, machine = self._current[0]
         if not fenced:
-            self._coordinator.check()
-        elif self._coordinator.try_lease_read() is None:
+            coordinator.check()
+        elif coordinator.try_lease_read() is None:
             return None
-        state = self._machine.hold()
+        state = machine.hold()
         return state if not fenced or state.is_settled(database) else None
 
     # ---------------------------------------------------------------------------------------------------------- threads
@@ -89,51 +103,52 @@ class MemberBackend(Backend):
 
     def get(self, key: bytes, timeout_s: float | None) -> bytes | None:
         """See `Backend`."""
-        deadline = self._fence(timeout_s)
-        found = self._machine.get(key, False)
+        machine, deadline = self._fence(timeout_s)
+        found = machine.get(key, False)
         if found is not UNDECIDED:
             return found
         self._settle(commands.settle((key,)), deadline)
-        return self._machine.get(key, True)
+        return machine.get(key, True)
 
     def get_many(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
         """See `Backend`."""
-        deadline = self._fence(timeout_s)
-        found = self._machine.get_many(keys, False)
+        machine, deadline = self._fence(timeout_s)
+        found = machine.get_many(keys, False)
         if found is not UNDECIDED:
             return found
         self._settle(commands.settle(keys), deadline)
-        return self._machine.get_many(keys, True)
+        return machine.get_many(keys, True)
 
     def ttl_ms(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
-        deadline = self._fence(timeout_s)
-        found = self._machine.ttl_ms(key, False)
+        machine, deadline = self._fence(timeout_s)
+        found = machine.ttl_ms(key, False)
         if found is not UNDECIDED:
             return found
         self._settle(commands.settle((key,)), deadline)
-        return self._machine.ttl_ms(key, True)
+        return machine.ttl_ms(key, True)
 
     def hold(self, timeout_s: float | None, database: int = 0) -> HeldState:
         """See `Backend`."""
-        deadline = self._fence(timeout_s)
-        state = self._machine.hold()
+        machine, deadline = self._fence(timeout_s)
+        state = machine.hold()
         if state.is_settled(database):
             return state
         self._settle(commands.settle_all(database), deadline)
-        return self._machine.hold()
+        return machine.hold()
 
     def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
         """See `Backend`."""
-        view = self._machine.view
+        view = self._current[0].machine.view
         return with_checked_cursor(self, view, after, self._alarm.changes(watcher_of(view, first, end, after)))
 
-    def _fence(self, timeout_s: float | None) -> float | None:
-        """Begin a read. Returns its deadline."""
+    def _fence(self, timeout_s: float | None) -> tuple[KeyValueMachine, float | None]:
+        """Begin a read. Returns the machine to read from, and the deadline."""
+        coordinator, machine = self._current[0]
         deadline = deadline_of(timeout_s)
-        if self._coordinator.try_lease_read() is None:
-            self._coordinator.linearizable_read(timeout=timeout_s)
-        return deadline
+        if coordinator.try_lease_read() is None:
+            coordinator.linearizable_read(timeout=timeout_s)
+        return machine, deadline
 
     def _settle(self, request: bytes, deadline: float | None) -> None:
         try:
@@ -153,53 +168,56 @@ class MemberBackend(Backend):
 
     async def get_for_asyncio(self, key: bytes, timeout_s: float | None) -> bytes | None:
         """See `Backend`."""
-        deadline = await self._fence_for_asyncio(timeout_s)
-        found = self._machine.get(key, False)
+        machine, deadline = await self._fence_for_asyncio(timeout_s)
+        found = machine.get(key, False)
         if found is not UNDECIDED:
             return found
         await self._settle_for_asyncio(commands.settle((key,)), deadline)
-        return self._machine.get(key, True)
+        return machine.get(key, True)
 
     async def get_many_for_asyncio(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
         """See `Backend`."""
-        deadline = await self._fence_for_asyncio(timeout_s)
-        found = self._machine.get_many(keys, False)
+        machine, deadline = await self._fence_for_asyncio(timeout_s)
+        found = machine.get_many(keys, False)
         if found is not UNDECIDED:
             return found
         await self._settle_for_asyncio(commands.settle(keys), deadline)
-        return self._machine.get_many(keys, True)
+        return machine.get_many(keys, True)
 
     async def ttl_ms_for_asyncio(self, key: bytes, timeout_s: float | None) -> int | None:
         """See `Backend`."""
-        deadline = await self._fence_for_asyncio(timeout_s)
-        found = self._machine.ttl_ms(key, False)
+        machine, deadline = await self._fence_for_asyncio(timeout_s)
+        found = machine.ttl_ms(key, False)
         if found is not UNDECIDED:
             return found
         await self._settle_for_asyncio(commands.settle((key,)), deadline)
-        return self._machine.ttl_ms(key, True)
+        return machine.ttl_ms(key, True)
 
     async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
         """See `Backend`."""
-        deadline = await self._fence_for_asyncio(timeout_s)
-        state = self._machine.hold()
+        machine, deadline = await self._fence_for_asyncio(timeout_s)
+        state = machine.hold()
         if state.is_settled(database):
             return state
         await self._settle_for_asyncio(commands.settle_all(database), deadline)
-        return self._machine.hold()
+        return machine.hold()
 
     async def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
         await check_cursor_async(self, place)
-        async for change in self._alarm.changes_for_asyncio(watcher_of(self._machine.view, first, end, place)):
+        async for change in self._alarm.changes_for_asyncio(
+            watcher_of(self._current[0].machine.view, first, end, place)
+        ):
             yield change
 
-    async def _fence_for_asyncio(self, timeout_s: float | None) -> float | None:
+    async def _fence_for_asyncio(self, timeout_s: float | None) -> tuple[KeyValueMachine, float | None]:
+        coordinator, machine = self._current[0]
         deadline = deadline_of(timeout_s)
-        if self._coordinator.try_lease_read() is None:
-            self._coordinator.check()
-            await awaited(self._coordinator.engine).linearizable_read(timeout=timeout_s)
-        return deadline
+        if coordinator.try_lease_read() is None:
+            coordinator.check()
+            await awaited(coordinator.engine).linearizable_read(timeout=timeout_s)
+        return machine, deadline
 
     async def _settle_for_asyncio(self, request: bytes, deadline: float | None) -> None:
         self._coordinator.check()

@@ -7,18 +7,24 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING, Any, Self
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self, cast
 
+from tenure._core.read_source import ReadHandle
 from tenure._store.machine import KeyValueMachine
+from tenure._store.native_reads import point_at_member
 from tenure.coordinator.coordinator import Coordinator
 from tenure.coordinator.keyvalue import KeyValue
 from tenure.coordinator.member_engine import free_addresses, open_engine
+from tenure.coordinator.reopener import Reopener
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
+    from tenure._core.read_source import ReadSource
     from tenure.coordinator.arguments import MemberArguments
+    from tenure.coordinator.member_backend import MemberBackend
     from tenure.engine.front_ends import FrontEndFactory
     from tenure.engine.native import NativeEngine
 
@@ -33,7 +39,12 @@ class Store(KeyValue):
     Attributes:
         engine: the member: its status, its group, leadership.
         coordinator: commands and fences, for code that reads the state machine directly.
+
+    When `tenure.open` opens a failed member again, both attributes are replaced.
     """
+
+    _reopener: Reopener | None = None
+    _read_source: ReadSource | None = None
 
     def __init__(self, engine: NativeEngine) -> None:
         """Own `engine`, whose state machine is a `KeyValueMachine`."""
@@ -55,8 +66,38 @@ class Store(KeyValue):
         try:
             self._end_services(timeout if graceful else 0)
         finally:
+            self._stop_reopening()
             self._endpoints.close()  # first, so that the next process to open the directory finds their ports free
             self.coordinator.close(graceful=graceful, timeout=timeout)
+
+    def _keep_open(self, open_next: Callable[[], Store]) -> None:
+        """After a passing failure, take over the member of the store that `open_next` returns."""
+        self._open_next = open_next
+        self._read_source = self.engine._read_source
+        self._reopener = Reopener(self)
+        self._reopener.watch(self.engine)
+
+    def _open_again(self) -> None:
+        """See `Reopened`."""
+        self._endpoints.close()
+        self.engine._close_for_successor()
+        opened = self._open_next()
+        machine = cast("KeyValueMachine", opened.engine.state_machine)
+        self.engine, self.coordinator, self._endpoints = opened.engine, opened.coordinator, opened._endpoints
+        cast("MemberBackend", self._backend).move_to(opened.coordinator, machine)
+        self._move_to(*self._backend.lease_source)
+        if self._read_source is not None:
+            point_at_member(self._read_source, self.engine._read_source, machine)
+            self.engine._lifecycle.at_end(self._read_source.close)
+
+    def _stop_reopening(self) -> None:
+        if self._reopener is not None:
+            self._reopener.stop()
+            self.engine._lifecycle.failure = None
+
+    def _read_handle(self) -> ReadHandle:
+        """The handle for `tenure_fence_from_object`. It follows a member that is opened again."""
+        return super()._read_handle() if self._read_source is None else ReadHandle(self._read_source)
 
     def __enter__(self) -> Self:
         self.coordinator.check()
@@ -73,6 +114,7 @@ class Store(KeyValue):
         try:
             await self._end_services_for_asyncio()
         finally:
+            self._stop_reopening()
             await self.engine.aio.close()
         self.close()  # closes the rest of the coordinator
 
@@ -93,6 +135,14 @@ def open_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
+    store = start_member(directory, given, front_ends)
+    store._keep_open(partial(start_member, store.engine.directory, given, front_ends))
+    return store
+
+
+def start_member(
+    directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory]
+) -> Store:
     engine = open_engine(directory, given, front_ends)
     try:
         store = Store(engine)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from tenure._host.python.group_core import GroupCore
     from tenure.engine.outcome import Outcome
 
-__all__ = ["PatchedCore", "call_blocking", "check_threads", "gevent_monkey", "new_thread", "suited"]
+__all__ = ["PatchedCore", "call_blocking", "check_threads", "gevent_monkey", "new_thread", "starter", "suited"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -70,6 +70,16 @@ def new_thread(name: str, body: Callable[[], None]) -> Thread:
     if monkey is None:
         return threading.Thread(target=body, name=name, daemon=True)
     return SystemThread(name, body, monkey.get_original("_thread", "start_new_thread"))
+
+
+def starter() -> Callable[[str, Callable[[], None]], None]:
+    """Return a function by which any OS thread starts one like the caller's: under gevent, a greenlet of its hub."""
+    if gevent_monkey() is None:
+        return lambda name, body: new_thread(name, body).start()
+    from gevent import get_hub, spawn
+
+    loop = get_hub().loop
+    return lambda _, body: loop.run_callback_threadsafe(spawn, body)
 
 
 class SystemThread:

@@ -303,7 +303,7 @@ class GroupEngine:
     def state(self) -> State:
         """This member's role, or whether it has failed or is closed. Never raises."""
         if self._lifecycle.closing.is_set() or self._lifecycle.forked:
-            return State.CLOSED
+            return State.CLOSED if self._lifecycle.failure is None else State.FAILED
         gauges = self._core.gauges()
         return ROLES[gauges["role"]] if gauges["failed"] == OK else State.FAILED
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from tenure._host.python.host_core import HostCore
     from tenure.engine.greenlets import Thread
+    from tenure.errors import TenureError
 
 __all__ = ["LAST_CALL_S", "Lifecycle"]
 
@@ -93,6 +94,9 @@ class Lifecycle:
         self._turn: list[None] = [None]  # taken by the thread that ends the host
         self._tasks_due = False
         self.closing = new_flag()
+        self.failure: Callable[[], TenureError] | None = (
+            None  # what calls raise, if it is closed only to be opened again
+        )
         self.stopped = False  # the host's threads are gone; the pumps end when they see it
         with open_ones_lock.get():
             open_ones.get().add(self)
@@ -121,7 +125,12 @@ class Lifecycle:
                 "use tenure.open(shared=True), or connect to the parent's Redis port"
             )
         if self.closing.is_set():
-            raise Closed("the engine is closed")
+            raise self.closed()
+
+    def closed(self) -> TenureError:
+        """The error of a call after the shutdown has begun."""
+        failure = self.failure
+        return Closed("the engine is closed") if failure is None else failure()
 
     def pump(self, name: str, body: Callable[[], None]) -> None:
         """Run `body` in a thread that ends when it sees `stopped`."""

@@ -34,7 +34,7 @@ from tenure.engine.lifecycle import Lifecycle
 from tenure.engine.membership import ASK_NS, GroupMembership, open_roster
 from tenure.engine.membership_status import COMMANDS, MembershipStatus
 from tenure.engine.newcomers import meet
-from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, opening_error
+from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, opening_error, stopped_by
 from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
 from tenure.engine.pumps import EVENT_FAILED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS, ROLES, EventPump, Leadership
 from tenure.engine.redis_clients import RedisClients, RedisProperties
@@ -203,7 +203,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         )
         others = [suited(one) for one in core.further]
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
-        follow = following(group, self._membership_status, self._replacer)
+        self._at_failure: list[Callable[[], None]] = []
+        follow = following(group, self._membership_status, self._replacer, self._at_failure)
         explain = partial(self._redis.explain, self._membership_status.because)
         events = EventPump(core, lifecycle, follow, further=losses, explain=explain)
 
@@ -457,6 +458,18 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     # --------------------------------------------------------------------------------------------------------- end
 
+    def _on_failure(self, function: Callable[[], None]) -> None:
+        """Call `function` once, on any thread, when this member has failed."""
+        self._at_failure.append(function)
+        if self.state is State.FAILED:
+            call_once(self._at_failure)
+
+    def _close_for_successor(self) -> None:
+        """Close a failed member, so that its directory can be opened again. Its calls go on raising its failure."""
+        if self._lifecycle.failure is None:
+            self._lifecycle.failure = partial(stopped_by, self.status().failure)
+        self._lifecycle.close(graceful=False)
+
     def __enter__(self) -> Self:
         self._calls.check()
         return self
@@ -473,7 +486,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
 
 def following(
-    group: GroupMembership, membership_status: MembershipStatus, replacer: Replacer
+    group: GroupMembership,
+    membership_status: MembershipStatus,
+    replacer: Replacer,
+    at_failure: list[Callable[[], None]],
 ) -> Callable[[int, int], None]:
     """Return the handler for the host's events."""
 
@@ -484,9 +500,20 @@ def following(
             membership_status.refresh()
         elif kind == EVENT_FAILED and code == Code.BEGUN_ANEW:
             group.close_for_good()
+        elif kind == EVENT_FAILED and code != Code.CLOSED:
+            call_once(at_failure)
         replacer.check()
 
     return follow
+
+
+def call_once(functions: list[Callable[[], None]]) -> None:
+    """Call the function in the list, unless another thread has taken it."""
+    try:
+        function = functions.pop()
+    except IndexError:
+        return
+    function()
 
 
 def load_request_languages() -> None:

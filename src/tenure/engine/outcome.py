@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "OK",
+    "PASSING_FAILURES",
     "Call",
     "Code",
     "Outcome",
@@ -55,6 +56,7 @@ __all__ = [
     "is_transient",
     "opening_error",
     "state_diverged",
+    "stopped_by",
     "timed_out",
 ]
 
@@ -169,6 +171,15 @@ def is_transient(code: int) -> bool:
     return code in TRANSIENT
 
 
+# The failures that may pass, and their remedies.
+PASSING_FAILURES: Mapping[str, str] = {
+    FAILURES[Code.STORAGE_FULL]: "make room on its disk",
+    FAILURES[Code.STORAGE_IO]: "see the kernel's log for the fault of its disk, and mend it",
+    FAILURES[Code.STORAGE_DESCRIPTORS]: "close files or raise `ulimit -n`",
+    FAILURES[Code.MEMORY]: "give the process more memory",
+}
+
+
 def failure_name(code: int) -> str | None:
     """Return why a member failed, or None if it is running or was closed normally."""
     if code in (OK, Code.CLOSED):
@@ -273,7 +284,7 @@ class Outcomes:
                     return log_is_newer(self._gauges())
                 if cause == FAILURES[Code.STORAGE_REMOVED]:
                     return directory_removed(self._gauges())
-                return MemberFailed(f"this member has stopped for good: {cause or 'closed'}", cause=cause)
+                return stopped_by(cause)
             case Code.GIVEN_UP:
                 return given_up(call, self.because())
             case Code.UNKNOWN:
@@ -291,7 +302,7 @@ class Outcomes:
         if code == Code.STORAGE_REMOVED:
             return directory_removed(self._gauges())
         if code in FAILURES:
-            return MemberFailed(f"this member has stopped for good: {FAILURES[code]}", cause=FAILURES[code])
+            return stopped_by(FAILURES[code])
         if call is Call.WRITE:
             return OutcomeUnknown(f"the core ended the call with the unexpected code {code}")
         return Refused(f"the core ended the call with the unexpected code {code}", code=code)
@@ -300,6 +311,17 @@ class Outcomes:
         if not leader:
             return NotLeader(message)
         return NotLeader(f"{message}; ask member {leader}", leader=leader, address=self._addresses.get(leader))
+
+
+def stopped_by(cause: str | None) -> MemberFailed:
+    """The error of a member that has failed for a cause that needs no details."""
+    if cause not in PASSING_FAILURES:
+        return MemberFailed(f"this member has stopped for good: {cause or 'closed'}", cause=cause)
+    return MemberFailed(
+        f"this member has stopped: {cause}; {PASSING_FAILURES[cause]}, and `tenure.open` opens it again by itself; "
+        "restart a member that was started otherwise",
+        cause=cause,
+    )
 
 
 def log_is_newer(_: Mapping[str, int]) -> MemberFailed:

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from tenure.config import check_seconds, refuse
 from tenure.engine.lifecycle import LAST_CALL_S
-from tenure.engine.outcome import timed_out
-from tenure.errors import Closed, NotLeader, Overloaded, ProposalRefused, Timeout
+from tenure.engine.outcome import Code, timed_out
+from tenure.errors import NotLeader, Overloaded, ProposalRefused, Timeout
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim, CompletionInbox
@@ -86,8 +86,9 @@ class Submissions:
     ) -> TenureError:
         """Return the error for a code. While the engine closes, report `Closed` instead of a failure without cause."""
         failed = self._outcomes.error(call, code, leader, size_bytes=size_bytes, index=index, value=value)
-        if self._lifecycle.closing.is_set() and failed.code == "member_failed" and failed.details["cause"] is None:
-            return Closed("the engine is closed")
+        is_closed = code == Code.CLOSED or (failed.code == "member_failed" and failed.details["cause"] is None)
+        if is_closed and self._lifecycle.closing.is_set():
+            return self._lifecycle.closed()
         return failed
 
     def unconfirmed(self) -> Timeout:
@@ -175,7 +176,7 @@ class Submissions:
         """Wait briefly before a retry. Raises `Closed` if the engine closes meanwhile."""
         left_s = self.retry_s if deadline_ns < 0 else (deadline_ns - time.monotonic_ns()) / 1e9
         if self._lifecycle.closing.wait(min(self.retry_s, max(0.0, left_s))):
-            raise Closed("the engine is closed")
+            raise self._lifecycle.closed()
 
 
 def repetition(repeatable: bool, once: bool) -> int:

@@ -17,8 +17,10 @@ from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers, until
 
 import tenure
+from tenure._dev import file_faults
 from tenure.coordinator import Coordinator
-from tenure.errors import Closed, InvalidArgument
+from tenure.engine import State
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown
 from tenure.testing import Cluster
 
 pytestmark = pytest.mark.timeout(300)  # the first one waits for a compiler
@@ -354,3 +356,21 @@ def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest,
     assert exporter.revoked >= 3
     assert wrong == 0
     assert answered > 0
+
+
+def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
+    reader = guest.Reader(own)
+    own["key"] = b"before"
+    assert answer(guest, reader, b"key") == b"before"
+    file_faults.configure("fail_sync=1:EIO")
+    try:
+        with pytest.raises(OutcomeUnknown):
+            own["other"] = b"x"
+        assert reader.get(b"key", FOR_EVER) == guest.ASK
+        until(lambda: own.engine.state is not State.FAILED)
+    finally:
+        file_faults.clear()
+    own["key"] = b"after"
+    assert answer(guest, reader, b"key") == b"after"
+    own.close()
+    assert reader.get(b"key", FOR_EVER) == guest.ASK

@@ -20,10 +20,10 @@ from tenure.adapters.dynamodb.deduplication import Parts, answered_once, tokened
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.operation import Circumstances, Read, Write
 from tenure.coordinator.adapter_store import StoreSpace
+from tenure.coordinator.member_store import Store
 
 if TYPE_CHECKING:
     from tenure.coordinator.adapter_store import Space, Writer
-    from tenure.coordinator.store import Store
 
 __all__ = ["STREAMS", "TARGET", "Reply", "Service", "date", "refusal", "space_of"]
 
@@ -201,7 +201,9 @@ def answered(prepared: Read | Write) -> Callable[[Any], bytes]:
 def space_of(store: Store | Space) -> Space:
     """Return the space that holds a store's tables. A space is returned unchanged."""
     coordinator = getattr(store, "coordinator", None)
-    return cast("Space", store) if coordinator is None else StoreSpace(coordinator)
+    if coordinator is None:
+        return cast("Space", store)
+    return StoreSpace(store if isinstance(store, Store) else coordinator)
 
 
 def date(space: Space) -> float:

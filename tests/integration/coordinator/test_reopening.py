@@ -1,0 +1,225 @@
+"""A member that failed for a passing reason is opened again by itself, and its store goes on."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+import urllib.request
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import until
+from tests.ports import free_port
+
+import tenure
+from tenure._dev import file_faults
+from tenure.coordinator.adapter_store import StoreSpace
+from tenure.engine import State, passing_failures
+from tenure.errors import Closed, MemberFailed, OutcomeUnknown, TenureError
+
+SMALL = tenure.Config(max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+both_ways = pytest.mark.parametrize("shared", [False, True], ids=["own", "shared"])
+
+
+@dataclass
+class Flags:
+    on: bool = False
+
+
+@pytest.fixture(autouse=True)
+def quickly(monkeypatch):
+    monkeypatch.setattr(passing_failures, "FIRST_PAUSE_S", 0.05)
+    yield
+    file_faults.clear()
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    mounted = subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", tmp_path], capture_output=True, check=False
+    )
+    if mounted.returncode != 0:
+        pytest.skip("mounting a small tmpfs needs root")
+    yield tmp_path
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+def fail(store, fault="fail_sync=1+:EIO"):
+    """Stop the member. It cannot be opened again before `file_faults.clear`."""
+    file_faults.configure(fault)
+    with pytest.raises((OutcomeUnknown, MemberFailed)):
+        store["doubtful"] = b"x"
+
+
+def comes_back(store):
+    def writes():
+        with contextlib.suppress(TenureError):
+            return store.increment("attempts", timeout=2)
+
+    until(writes)
+
+
+def mapped_stores():
+    return {line.split()[4] for line in Path("/proc/self/maps").read_text().splitlines() if "memfd:tenure" in line}
+
+
+@both_ways
+def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, caplog):
+    with tenure.open(small_disk / "data", shared=shared, config=SMALL) as store:
+        store["first"] = b"1"
+        with contextlib.suppress(OSError), (small_disk / "filler").open("wb", buffering=0) as filler:
+            for _ in range(1024):
+                filler.write(bytes(4096))
+        written = 0
+        with contextlib.suppress(OutcomeUnknown, MemberFailed):
+            for written in range(1000):
+                store[f"page/{written}"] = bytes(10_000)
+        time.sleep(1.2)
+        with pytest.raises(MemberFailed, match="make room on its disk") as refusal:
+            store["refused"] = b"x"
+        assert refusal.value.cause == "disk_full"
+        assert "opened again" not in caplog.text  # without room, an attempt would load the store in vain
+        (small_disk / "filler").unlink()
+        comes_back(store)
+        assert store.get_many(["first", f"page/{written - 1}", "refused"]) == [b"1", bytes(10_000), None]
+        assert store.engine.status().failure is None
+
+
+@both_ways
+def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
+    """The write whose sync failed is gone from the files, so the new member must not show it."""
+    with tenure.open(tmp_path, shared=shared) as store:
+        store["kept"] = b"1"
+        fail(store, "hold_unsynced,fail_sync=1:EIO")
+        comes_back(store)
+        assert store["kept"] == b"1"
+        store["later"] = b"2"
+        doubtful = store.get("doubtful")
+        file_faults.lose_power()
+        store.close(graceful=False)
+    file_faults.clear()
+    with tenure.open(tmp_path) as store:
+        assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
+
+
+@both_ways
+def test_calls_name_the_failure_while_attempts_fail(tmp_path, shared, caplog):
+    with tenure.open(tmp_path, shared=shared) as store:
+        fail(store)
+        until(lambda: caplog.text.count("is opened again") >= 2 or "cannot take over" in caplog.text)
+        with pytest.raises(TenureError, match=r"stopped: storage|Input/output error") as refusal:
+            store.get("a", timeout=1)
+        assert not isinstance(refusal.value, Closed)
+        file_faults.clear()
+        comes_back(store)
+
+
+@both_ways
+def test_services_and_endpoints_go_on(tmp_path, shared):
+    admin, redis = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    runs = []
+    with tenure.open(tmp_path, shared=shared, admin=admin, redis=redis) as store:
+        flags, aio = store.settings("flags/", Flags), store.aio
+        store.every(timedelta(seconds=0.2), name="tick")(lambda: runs.append(time.monotonic()))
+        for value in (True, False):  # the second member fails, too
+            fail(store)
+            file_faults.clear()
+            comes_back(store)
+            back = time.monotonic()
+            store.json["flags/on"] = value
+            until(lambda value=value: flags.on is value)
+            until(lambda back=back: runs and runs[-1] > back)
+            expected = json.dumps(value).encode()
+            until(lambda expected=expected: store["flags/on"] == store._get_now("flags/on", None, None) == expected)
+            assert asyncio.run(aio.get("flags/on")) == expected
+            with tenure.connect(redis) as remote, DIRECT.open(f"http://{admin}/status") as reply:
+                assert (remote["flags/on"], json.load(reply)["state"]) == (expected, "leader")
+
+
+def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
+    with tenure.open(tmp_path) as store:
+        space, before = StoreSpace(store, 0), mapped_stores()
+        fail(store)
+        file_faults.clear()
+        comes_back(store)
+        store["a"] = b"new"
+        assert space.leads
+        assert asyncio.run(space.read(lambda state: state.get(b"a"))) == b"new"
+        until(lambda: len(mapped_stores()) <= len(before))
+
+
+def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, caplog):
+    store = tenure.open(tmp_path)
+    fail(store)
+    until(lambda: "cannot be opened yet" in caplog.text)
+    assert store.engine.state is State.FAILED
+    store.close()
+    file_faults.clear()
+    time.sleep(0.5)
+    with pytest.raises(Closed):
+        store.get("a")
+    tenure.open(tmp_path).close()  # the directory is free
+
+
+def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, caplog):
+    """A new member would found an empty store in the place of the lost one."""
+    with tenure.open(tmp_path / "data") as store:
+        (tmp_path / "data").rename(tmp_path / "moved")
+        with pytest.raises((OutcomeUnknown, MemberFailed)):
+            store["a"] = b"1"
+        time.sleep(0.5)
+        assert store.engine.status().failure == "directory_removed"
+        assert not (tmp_path / "data").exists()
+
+
+@both_ways
+def test_a_directory_that_is_removed_after_the_failure_is_not_founded_again(tmp_path, shared, caplog):
+    """People make room on a full disk in such ways."""
+    with tenure.open(tmp_path / "data", shared=shared) as store:
+        store["a"] = b"1"
+        fail(store)
+        (tmp_path / "data").rename(tmp_path / "moved")
+        file_faults.clear()
+        time.sleep(1.5)
+        with pytest.raises(TenureError):
+            store.get("a", timeout=0.5)
+        (tmp_path / "moved").rename(tmp_path / "data")
+        comes_back(store)
+        assert store["a"] == b"1"
+
+
+def test_under_gevent_the_member_and_its_page_come_back(tmp_path):
+    pytest.importorskip("gevent", reason="no build for this interpreter")
+    program = """
+from gevent import monkey
+monkey.patch_all()
+import contextlib, socket, sys, time
+import tenure
+from tenure._dev import file_faults
+
+with tenure.open(sys.argv[1], admin="127.0.0.1:" + sys.argv[2]) as store:
+    file_faults.configure("fail_sync=1:EIO")
+    for _ in range(400):
+        with contextlib.suppress(tenure.TenureError):
+            store["a"] = b"1"
+            break
+        time.sleep(0.05)
+    time.sleep(0.1)
+    with socket.create_connection(("127.0.0.1", sys.argv[2]), 10) as page:
+        page.sendall(b"GET /health HTTP/1.0\\r\\n\\r\\n")
+        print(store["a"], page.recv(12)[9:])
+"""
+    ran = subprocess.run(
+        [sys.executable, "-c", program, tmp_path, str(free_port())],
+        env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, capture_output=True, text=True, check=False,
+        timeout=50,
+    )  # fmt: skip
+    assert ran.stdout == "b'1' b'200'\n", ran.stderr
