@@ -6,17 +6,17 @@ it several times, so it must have no effects except its result and what it write
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from tenure.config import Config
-from tenure.coordinator.keyvalue import KeyValue
 from tenure.engine.protocol import State, healthy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure.coordinator.coordinator import Coordinator
-    from tenure.coordinator.member_store import Store
+    from tenure.coordinator.transactions import Transactions
+    from tenure.engine.protocol import Engine
 
 __all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
 
@@ -84,6 +84,15 @@ class Space(Protocol):
         ...
 
 
+class OwnStore(Protocol):
+    """A `Store` that is not shared. Its engine changes when its member is opened again."""
+
+    @property
+    def engine(self) -> Engine: ...
+    @property
+    def transactions(self) -> Transactions: ...
+
+
 class StoreSpace:
     """A database of the replicated store as a `Space`. From any event loop.
 
@@ -95,10 +104,10 @@ class StoreSpace:
 
     expires = True
 
-    def __init__(self, coordinator: Coordinator | Store, database: int = OWN) -> None:
+    def __init__(self, coordinator: Coordinator | OwnStore, database: int = OWN) -> None:
         """Over a `Store`, the space follows a member that is opened again."""
         self._owner = coordinator
-        self._transactions = (coordinator if isinstance(coordinator, KeyValue) else coordinator.kv).transactions
+        self._transactions: Transactions = cast("OwnStore", getattr(coordinator, "kv", coordinator)).transactions
         self._database = database
 
     @property

@@ -315,7 +315,7 @@ class Outcomes:
 
 def stopped_by(cause: str | None) -> MemberFailed:
     """The error of a member that has failed for a cause that needs no details."""
-    if cause not in PASSING_FAILURES:
+    if cause is None or cause not in PASSING_FAILURES:
         return MemberFailed(f"this member has stopped for good: {cause or 'closed'}", cause=cause)
     return MemberFailed(
         f"this member has stopped: {cause}; {PASSING_FAILURES[cause]}, and `tenure.open` opens it again by itself; "
