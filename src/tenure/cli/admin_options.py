@@ -79,10 +79,15 @@ def console_for_tables() -> Console:
 
 def read_token(file: Path | None) -> str | None:
     """Return the token from the file, else from the environment, else None."""
+    from tenure.cli.password_files import token_in
+    from tenure.errors import InvalidArgument
+
     if file is None:
         return os.environ.get(TOKEN_VARIABLE) or None
     try:
-        return file.read_text(encoding="utf-8-sig").strip()
+        return token_in(file.read_text(encoding="utf-8-sig"), file)
+    except InvalidArgument as error:
+        raise click.BadParameter(str(error)) from None
     except (OSError, UnicodeDecodeError) as error:
         raise click.BadParameter(f"cannot read {file}: {error}", param_hint="--token-file") from None
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
+from tenure.cli.directory_type import Directory
 from tenure.errors import TenureError
 from tenure.migration.report import MigrationError
 
@@ -56,7 +57,7 @@ def backup(
 
 @click.command("restore")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
+@click.argument("directory", type=Directory(path_type=Path))
 @click.option("--cluster", metavar="NAME", help="The name of the new cluster. [default: the name in the backup]")
 @click.option("--id", "member_id", type=MEMBER_ID, metavar="ID", help="The member that uses DIRECTORY. [default: 1]")
 @click.option(

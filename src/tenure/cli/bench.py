@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
+from tenure.cli.directory_type import Directory
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -38,12 +40,12 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
 @click.option(
     "--plot",
     "plot_directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=Directory(Path.is_dir, path_type=Path),
     help="Write latency.png and latency.html to this directory.",
 )
 @click.option(
     "--directory",
-    type=click.Path(file_okay=False, exists=True, path_type=Path),
+    type=Directory(Path.is_dir, exists=True, path_type=Path),
     help="Where the members keep their data, and so the disk to measure. [default: temporary files]",
 )
 @click.option("--short", is_flag=True, help="Run for a few seconds only. The results are not reliable.")

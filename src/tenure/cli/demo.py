@@ -19,6 +19,8 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
+from tenure.cli.directory_type import Directory
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -55,7 +57,7 @@ How = Literal["pause", "kill"]
 @click.option(
     "--dir",
     "directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=Directory(Path.is_dir, path_type=Path),
     help="Keep the members' data in this directory.",
 )
 @click.option("--rate", type=click.FloatRange(16, 100_000), default=400.0, show_default=True, help="Calls per second.")

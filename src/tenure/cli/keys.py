@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, echo_json, leave, trust
+from tenure.cli.password_files import password_in
 from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ def connection(addresses: str, password_file: Path | None, ca: Path | None, time
     password = os.environ.get(PASSWORD_VARIABLE) or None
     try:
         if password_file is not None:
-            password = password_file.read_text(encoding="utf-8-sig").strip()
+            password = password_in(password_file.read_text(encoding="utf-8-sig"), password_file)
     except (OSError, UnicodeDecodeError) as error:
         raise click.BadParameter(f"cannot read {password_file}: {error}", param_hint="--password-file") from None
     try:

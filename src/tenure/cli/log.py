@@ -25,6 +25,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure.cli.directory_type import Directory
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -91,7 +93,7 @@ def log() -> None:
 
 
 @log.command("verify")
-@click.argument("directory", type=click.Path(file_okay=False))
+@click.argument("directory", type=Directory())
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def verify(directory: str, as_json: bool) -> None:
     """Check whether a member could start from DIRECTORY. Changes nothing."""
@@ -106,7 +108,7 @@ def verify(directory: str, as_json: bool) -> None:
 
 
 @log.command("dump")
-@click.argument("directory", type=click.Path(file_okay=False))
+@click.argument("directory", type=Directory())
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per record.")
 @click.option("--group", type=click.IntRange(0), help="Print only the records of this group.")
 @click.option("--first", type=click.IntRange(0), default=0, help="Leave out entries before this index.")

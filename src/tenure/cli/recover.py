@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
+from tenure.cli.directory_type import Directory
+
 if TYPE_CHECKING:
     from tenure.engine.recovery import Survivor
 
@@ -39,7 +41,7 @@ Start it, and let new members join it:
 
 
 @click.command("recover")
-@click.argument("directory", type=click.Path(exists=True, file_okay=False))
+@click.argument("directory", type=Directory(exists=True))
 @click.option(
     "--id",
     "member_id",

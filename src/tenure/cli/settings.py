@@ -38,10 +38,12 @@ from typing import TYPE_CHECKING, Any
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
 from tenure.admin.server import check_token
+from tenure.cli.password_files import password_in, token_in
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine.addresses import written
 from tenure.engine.conversion import is_fresh
 from tenure.engine.credentials import read_private
+from tenure.engine.directory_names import directory_named, holds_member, is_literal
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -164,8 +166,10 @@ def data_directory(name: str, folder: Path) -> Path:
     Earlier versions resolved it against the working directory. A member whose data is only there keeps using it.
     """
     wanted, former = folder / name, Path(name)
+    if not is_literal(name):  # it may be another member's, so only `parse_settings` refuses it
+        return Path(directory_named(name, folder)) if holds_member(wanted) else former
     if is_fresh(former) or not is_fresh(wanted):
-        return wanted
+        return wanted if is_literal(str(wanted)) else wanted.absolute()  # `Path` drops the dot of ./~
     logger.warning(
         "the member's data is in %s, not in %s, where the settings file says it is; stop the member and move it there, "
         "or write the whole path into the settings",
@@ -254,7 +258,7 @@ def parse_settings(
     return Settings(
         cluster=name,
         member_id=own_id,
-        directory=Path(where),
+        directory=Path(directory_named(where)),
         members=found,
         config=parse_config(config_table(table, files), overrides or {}),
         admin_token=admin_token(table) if token is None else check_token(token),
@@ -281,7 +285,7 @@ def redis_password(table: dict[str, Any], files: Mapping[str, str | None]) -> st
         return os.environ.get(PASSWORD_VARIABLE) or None
     if not isinstance(name, str):
         raise InvalidArgument(f"redis_password_file: {name!r} is not a file name", field="redis_password_file")
-    password = read_private(name, "redis_password_file").strip()
+    password = password_in(read_private(name, "redis_password_file"), name)
     if not password:
         raise InvalidArgument(f"redis_password_file: {name} is empty", field="redis_password_file")
     return password
@@ -301,7 +305,7 @@ def admin_token(table: dict[str, Any]) -> str | None:
     if name is None:
         return None
     try:
-        return check_token(Path(name).read_text(encoding="utf-8-sig").strip())
+        return check_token(token_in(Path(name).read_text(encoding="utf-8-sig"), name))
     except (OSError, TypeError, UnicodeDecodeError) as error:
         raise InvalidArgument(f"admin_token_file: cannot read {name}: {error}", field="admin_token_file") from error
 

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from tenure.cli.directory_type import Directory
+
 if TYPE_CHECKING:
     from tenure.engine.first_store import Upgraded
 
@@ -19,7 +21,7 @@ EXIT_REFUSED = 1
 
 
 @click.command("upgrade")
-@click.argument("directories", metavar="DIRECTORY...", nargs=-1, required=True, type=click.Path())
+@click.argument("directories", metavar="DIRECTORY...", nargs=-1, required=True, type=Directory(file_okay=True))
 @click.option("--dry-run", is_flag=True, help="Try the conversion without writing anything.")
 def upgrade(directories: tuple[str, ...], *, dry_run: bool) -> None:
     """Convert the DIRECTORY of a member of the first version to the current format. The member must be stopped.

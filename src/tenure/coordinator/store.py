@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from tenure.coordinator.arguments import MemberArguments
 from tenure.coordinator.member_store import Store, free_addresses, open_member
+from tenure.engine.directory_names import directory_named
 
 if TYPE_CHECKING:
     import os
@@ -41,7 +42,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     address for them, `cluster="tenure", members={1: "10.0.0.1:7101"}`; docs/getting-started.md shows the rest.
 
     Args:
-        directory: the directory of this member, which no other member uses.
+        directory: the directory of this member, which no other member uses. `~` is expanded, and a URL is refused.
         cluster: the cluster's name, the same for all members.
         member_id: the id of this member; None: 1.
         members: the address of every member by id, this one included, as "host:port"; a host may be a name.
@@ -74,6 +75,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         admin_token=admin_token,
         config=config,
     )
+    directory = directory_named(directory)
     if not shared:
         return open_member(directory, arguments)
     from tenure.coordinator.sharing.shared_store import SharedStore

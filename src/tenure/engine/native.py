@@ -26,6 +26,7 @@ from tenure.engine.certificates import certificate_notices
 from tenure.engine.cluster_name import cluster_uuid
 from tenure.engine.conversion import convert_former
 from tenure.engine.credentials import Credentials
+from tenure.engine.directory_names import directory_named
 from tenure.engine.first_release import EarlierCalls
 from tenure.engine.front_ends import HostFacts
 from tenure.engine.greenlets import check_threads, suited
@@ -86,7 +87,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
         Args:
             state_machine: receives the committed commands. A compiled machine can be used by only one engine, once.
-            directory: this member's data directory. It is created, with its parents, if needed.
+            directory: this member's data directory. It is created, with its parents, if needed. `~` is expanded.
             cluster_id: the cluster's name, the same for all its members, or its UUID.
             member_id: this member's id, above 0; the directory belongs to it for good.
             members: "host:port" where others reach every member, by id, this one included. A name is looked up whenever
@@ -115,7 +116,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         """
         check_threads()
         config = checked_config(config)
-        directory = os.path.abspath(directory)  # noqa: PTH100 - whatever becomes of the working directory
+        directory = os.path.abspath(directory_named(directory))  # noqa: PTH100 - the working directory may change
         addresses = reached(members, insecure=config.insecure)
         check_member_id("member_id", member_id)
         if member_id not in addresses:

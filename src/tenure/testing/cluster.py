@@ -18,6 +18,7 @@ from tenure._host.python.host_core import CAMPAIGN
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator.store import Store
 from tenure.engine import NativeEngine, State
+from tenure.engine.directory_names import directory_named, holds_member
 from tenure.engine.ports import reserved_ports
 from tenure.errors import InvalidArgument, Timeout
 
@@ -71,7 +72,7 @@ class Cluster:
         if directory is None:
             self._temporary = tempfile.TemporaryDirectory(prefix="tenure-")
             directory = self._temporary.name
-        self.directory = Path(directory)
+        self.directory = Path(directory_named(directory, in_use=lambda parent: holds_member(parent / "1")))
         self._machine = machine
         self._config = config
         self._redis = "127.0.0.1:0" if redis else None

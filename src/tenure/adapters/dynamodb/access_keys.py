@@ -45,6 +45,8 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
     for profile, pair in zip(profiles.sections(), pairs, strict=True):
         if any(map(AMBIGUOUS.search, pair)):
             logger.warning("%s, profile %s: quotes or a comment count as a part of the key; remove them", path, profile)
+        if any("\n" in one for one in pair):
+            logger.warning("%s, profile %s: an indented line counts as a part of the key; remove it", path, profile)
     return dict(pairs)
 
 

@@ -1,0 +1,34 @@
+"""`Directory`: the type of the arguments that name a directory. Shells do not expand `~` in `--option=~/data`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+__all__: list[str] = []
+
+
+class Directory(click.Path):
+    """A path that is interpreted as `tenure.open` does."""
+
+    def __init__(self, in_use: Callable[[Path], bool] | None = None, **options: Any) -> None:
+        """See `directory_named` for `in_use`; None: the directory is a member's."""
+        super().__init__(**{"file_okay": False} | options)
+        self._in_use = in_use
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Expand `~`, and refuse a URL."""
+        from tenure.engine.directory_names import directory_named, holds_member
+
+        try:
+            name = directory_named(value, in_use=self._in_use or holds_member)
+        except InvalidArgument as error:
+            self.fail(str(error).removeprefix("directory: "), param, ctx)
+        return super().convert(name, param, ctx)

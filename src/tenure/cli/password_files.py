@@ -1,0 +1,41 @@
+"""Checks the text of a file that holds one password or one token.
+
+Unlike a secret file, such a file has no comments and no older values: all of its text counts.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+__all__: list[str] = []
+
+logger = logging.getLogger("tenure.cli")
+
+
+def password_in(text: str, path: str | Path) -> str:
+    """The password in a file's text. Several lines stay one password, since clients may be sending it."""
+    password = text.strip()
+    if (count := len(password.splitlines())) > 1:
+        logger.warning(
+            "%s has %d lines, and all of them together are the password, comments and line breaks included; "
+            "leave only the password in the file",
+            path,
+            count,
+        )
+    return password
+
+
+def token_in(text: str, path: str | Path) -> str:
+    """The admin token in a file's text. Raises `InvalidArgument` for several lines, which no HTTP header can carry."""
+    token = text.strip()
+    if (count := len(token.splitlines())) > 1:
+        raise InvalidArgument(
+            f"{path} has {count} lines: leave only the token in the file, without comments", field="admin_token"
+        )
+    return token
