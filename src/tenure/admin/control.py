@@ -120,6 +120,14 @@ class MemberControl:
                     known[one.id] = self._places[one.address]
         return known
 
+    def addresses(self) -> dict[str, dict[str, Any]]:
+        """The `members` of a report: the addresses of each and whether it votes, by id."""
+        admins = self.admins
+        return {
+            str(one.id): {"peer": one.address, "redis": None, "admin": admins.get(one.id), "voter": one.voter}
+            for one in self._engine.configuration().members
+        }
+
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
         """Return the presumed leader and its admin address."""
         leader = error.leader or self._engine.leader

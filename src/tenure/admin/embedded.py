@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ from tenure.admin.server import AdminServer
 from tenure.admin.tls import certificate_of
 from tenure.config import refuse
 from tenure.engine.addresses import dialled, listening, split, written
+from tenure.errors import TenureError
 
 if TYPE_CHECKING:
     from tenure.admin.tls import ServerCertificate
@@ -38,7 +40,10 @@ def start_endpoint(
     machine = store_of(coordinator)
 
     def extras() -> dict[str, Any]:
-        return {"keys": machine.count(), "redis": dict(engine.redis_counters)}
+        found = {"keys": machine.count(), "redis": dict(engine.redis_counters)}
+        with contextlib.suppress(TenureError):  # closed during the request
+            found["members"] = control.addresses()
+        return found
 
     report = MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
     host, port = listening("admin", address)

@@ -368,13 +368,12 @@ class ServedMember:
 
     def _members(self) -> dict[str, Any]:
         """Return the addresses of all members that this one knows."""
-        known, admins = self.settings.members, self.control.admins
+        known = self.settings.members
         places = {one.peer: one for one in known.values()}
-        found = {}
-        for one in self.engine.configuration().members:
-            place = known.get(one.id) or places.get(one.address or "")
-            redis = None if place is None else place.redis
-            found[str(one.id)] = {"peer": one.address, "redis": redis, "admin": admins.get(one.id)}
+        found = self.control.addresses()
+        for id, one in found.items():
+            if place := known.get(int(id)) or places.get(one["peer"]):
+                one["redis"] = place.redis
         return found
 
     def _extras(self) -> Mapping[str, Any]:

@@ -2,9 +2,10 @@
 
 One address is enough, because each member reports the admin addresses that it knows. Notices and their remedies follow
 the table. `--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was
-committed at that point.
+committed at that point. A member whose admin address is not known cannot be asked. It is listed as the others see it,
+and if it votes, the leader must be connected to it.
 
-Exit codes: 0 every member answered and one leads (with `--wait`: the cluster is ready), 1 otherwise.
+Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ __all__ = ["ask_all", "milliseconds", "short_duration", "status", "status_table"
 AT_A_TIME = 16
 PAUSE_S = 0.1
 WIDE = 120
+UNKNOWN_ID = 1 << 62  # sorts last
+UNASKED = "member {member_id} was not asked, so it may be behind: add its admin address to the command"
 
 
 @click.command("status")
@@ -69,10 +72,14 @@ def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path |
             click.echo(json.dumps({"address": address, **report}))
     else:
         console = console_for_tables()
-        console.print(status_table(list(reports.items()), wide=console.width >= WIDE))
+        unasked = unasked_members(reports)
+        rows = [*reports.items(), *(("-", one) for one in unasked)]
+        rows.sort(key=lambda row: row[1].get("member_id", UNKNOWN_ID))
+        console.print(status_table(rows, wide=console.width >= WIDE))
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
-        for line in (*errors, *notice_lines(found), *unreachable_lines(found), *version_lines(found)):
+        hints = (UNASKED.format_map(one) for one in unasked)
+        for line in (*errors, *hints, *notice_lines(found), *unreachable_lines(found), *version_lines(found)):
             console.print(line, markup=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
@@ -83,9 +90,31 @@ def error_line(address: str, error: str) -> str:
 
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
-    """Whether every member answered and one of them leads."""
-    whole = all("error" not in report for report in reports.values())
-    return whole and any(report.get("state") == "leader" for report in reports.values())
+    """Whether every member runs and one of them leads."""
+    if any("error" in report or report.get("state") in ("failed", "closed") for report in reports.values()):
+        return False
+    if any(one["voter"] and one["state"] == "unreachable" for one in unasked_members(reports)):
+        return False
+    return any(report.get("state") == "leader" for report in reports.values())
+
+
+def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
+    """The members without a report, as the leader sees them, or else another member."""
+    asked = {report.get("member_id") for report in reports.values()}
+    witnesses = [report for report in reports.values() if "peers" in report]
+    if not witnesses:
+        return []
+    witness = max(witnesses, key=lambda report: (report["state"] == "leader", report.get("term", 0)))
+    members = witness.get("members", {})  # earlier versions do not say which members vote
+    connected = {peer["id"] for peer in witness["peers"] if peer["connected"]}
+    return [
+        {
+            "member_id": id,
+            "state": "connected" if id in connected else "unreachable",
+            "voter": members.get(str(id), {}).get("voter", True),
+        }
+        for id in sorted({*map(int, members), *(peer["id"] for peer in witness["peers"])} - asked)
+    ]
 
 
 def wait_until_whole(
@@ -123,7 +152,7 @@ def ask_all(addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None
             for address, id in told.items():
                 if "error" in reports.get(address, {}):
                     reports[address]["member_id"] = id
-    return dict(sorted(reports.items(), key=lambda item: (item[1].get("member_id", 1 << 62), item[0])))
+    return dict(sorted(reports.items(), key=lambda item: (item[1].get("member_id", UNKNOWN_ID), item[0])))
 
 
 def ask(address: str, timeout: float, tls: ssl.SSLContext | None) -> dict[str, Any]:
@@ -151,6 +180,8 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
         cells: dict[str, str | Text] = {"member": str(report.get("member_id", "?")), "admin": address}
         if "error" in report:
             cells["state"] = Text("no answer", style="red")
+        elif "applied_index" not in report:  # it was not asked, or is closed
+            cells["state"] = Text(report["state"], style=STYLES.get(report["state"], ""))
         else:
             counters = report.get("counters", {})
             cells |= {
@@ -184,7 +215,14 @@ COLUMNS = (
     ("admin", False, True),
     ("redis", False, False),
 )
-STYLES = {"leader": "bold green", "follower": "cyan", "candidate": "yellow", "pre-candidate": "yellow", "failed": "red"}
+STYLES = {
+    "leader": "bold green",
+    "follower": "cyan",
+    "candidate": "yellow",
+    "pre-candidate": "yellow",
+    "failed": "red",
+    "unreachable": "red",
+}
 
 
 def milliseconds(duration_ns: int) -> str:

@@ -1,8 +1,8 @@
 """Warns when this process is close to its memory limit.
 
-The limit is the smallest of physical memory, the cgroup limit (version 1 or 2, as in a container) and `ulimit -v`. A
-process that the kernel kills cannot log why, so the warning comes beforehand. A check takes about 50 microseconds and
-runs every few seconds.
+The limit is the smallest of physical memory, `ulimit -v`, and the limits of the process's cgroup and its ancestors
+(version 1 or 2, as in a container or a systemd unit). A process that the kernel kills cannot log why, so the warning
+comes beforehand. A check reads a few small files, and runs every few seconds.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ CLOSE = 0.9  # warn once above this share of the limit
 CALM = 0.8  # warn again only after usage has dropped below this share
 UNLIMITED = 1 << 60  # cgroups report a number this large when there is no limit
 GROUPS = Path("/sys/fs/cgroup")
+OWN_GROUPS = Path("/proc/self/cgroup")
 
 
 def resident_bytes() -> int:
@@ -38,10 +39,29 @@ def limit_bytes(groups: Path = GROUPS) -> int:
     addresses = resource.getrlimit(resource.RLIMIT_AS)[0]
     if addresses != resource.RLIM_INFINITY:
         limits.append(addresses)
-    for name in ("memory.max", "memory/memory.limit_in_bytes"):
-        with contextlib.suppress(OSError, ValueError):  # no such file, or "max"
-            limits.append(int((groups / name).read_text()))
+    own = own_groups()
+    for controller, name in (("", "memory.max"), ("memory", "memory.limit_in_bytes")):  # version 2, version 1
+        for folder in group_folders(groups / controller, own.get(controller, "")):
+            with contextlib.suppress(OSError, ValueError):  # no such file, or "max"
+                limits.append(int((folder / name).read_text()))
     return min(limit for limit in limits if 0 < limit < UNLIMITED)
+
+
+def own_groups() -> dict[str, str]:
+    """The path of this process's cgroup, by controller. That of version 2 has the empty name."""
+    with contextlib.suppress(OSError, ValueError):
+        lines = [line.split(":", 2) for line in os.fsdecode(OWN_GROUPS.read_bytes()).splitlines()]
+        return {controller: path for _, controllers, path in lines for controller in controllers.split(",")}
+    return {}
+
+
+def group_folders(mount: Path, path: str) -> list[Path]:
+    """The folders of a cgroup and of its visible ancestors."""
+    names = [] if ".." in path.split("/") else [name for name in path.split("/") if name]
+    # A container without a cgroup namespace has only its own part of the tree mounted, but sees the whole path.
+    while names and not os.path.isdir(mount.joinpath(*names)):  # noqa: PTH112 - `Path` raises without permission
+        del names[0]
+    return [mount.joinpath(*names[:depth]) for depth in range(len(names) + 1)]
 
 
 class Room:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import re
 import subprocess
 import sys
 
 import pytest
+from click.testing import CliRunner
 from tests.integration.cli.processes import environment, wait_until
 from tests.integration.sharing.workers import keepers
 from tests.ports import free_addresses
@@ -13,6 +16,7 @@ from tests.ports import free_addresses
 import tenure
 import tenure.admin
 from tenure.admin.client import ask_status, exchange
+from tenure.cli.app import app
 from tenure.errors import InvalidArgument
 
 from .endpoints import TOKEN
@@ -25,6 +29,32 @@ def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
         wait_until(lambda: "report" in exchange(c, "GET", "/page/group", timeout=10)[1]["members"][1], "a report")
     with pytest.raises(ConnectionError):
         ask_status(c)
+
+
+@pytest.mark.parametrize("knows_the_others", [True, False])
+def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the_others):
+    free = list(free_addresses(range(6)).values())
+    members, admins = dict(enumerate(free[:3], 1)), dict(enumerate(free[3:], 1))
+
+    def start(id):
+        admin = admins if knows_the_others else admins[id]
+        return tenure.open(tmp_path / str(id), cluster="shop", member_id=id, members=members, admin=admin)
+
+    def status(*options):
+        shown = CliRunner().invoke(app, ["status", *options, admins[leader]], catch_exceptions=False)
+        return shown.exit_code, dict(re.findall(r"^ *(\d) +(no answer|\w+)", shown.output, re.MULTILINE))
+
+    with contextlib.ExitStack() as stack:
+        stores = {id: stack.enter_context(start(id)) for id in members}
+        stores[1].set("founded", b"1", timeout=30)
+        leader = stores[1].engine.wait_for_leader()
+        other = leader % 3 + 1
+        up, down = ("follower", "no answer") if knows_the_others else ("connected", "unreachable")
+        states = {str(id): "leader" if id == leader else up for id in members}
+        assert status("--wait", "30") == (0, states)
+        stores[other].close()
+        wait_until(lambda: status()[0] == 1, "the loss of the voter")
+        assert status("--wait", "0.2") == (1, states | {str(other): down})
 
 
 def test_bad_arguments_are_named_and_leave_the_directory_free(tmp_path):
