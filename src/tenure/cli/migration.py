@@ -116,6 +116,12 @@ def copy_options(command: Decorated) -> Decorated:
         click.option(
             "--table", "tables", multiple=True, metavar="NAME", help="DynamoDB: a table to copy. [default: all]"
         ),
+        click.option(
+            "--allow-empty",
+            is_flag=True,
+            envvar="TENURE_ALLOW_EMPTY",
+            help="Succeed although SOURCE has no keys or no tables. [default: $TENURE_ALLOW_EMPTY]",
+        ),
         click.option("--no-check", is_flag=True, help="Do not compare the copy with the source."),
         click.option(
             "--replace", is_flag=True, help="Replace what exists in TARGET. Without this option it is kept and listed."
@@ -135,14 +141,15 @@ def is_dynamodb(source: str, target: str, options: dict[str, Any]) -> bool:
     return to_http
 
 
-def move_tables(source: str, target: str, options: dict[str, Any], *, replace: bool, check: bool) -> NoReturn:
+def move_tables(source: str, target: str, dynamodb: dict[str, Any], options: dict[str, bool]) -> NoReturn:
     """Copy DynamoDB tables, which works alike in both directions."""
     with running() as progress:
         from tenure.migration.tables import Endpoint, copy_tables
 
-        endpoints = Endpoint(source, options["source_profile"]), Endpoint(target, options["target_profile"])
-        report = copy_tables(*endpoints, options["tables"], progress, replace=replace, check=check)
-    finish(report, "items", check=check)
+        origin = Endpoint(source, dynamodb["source_profile"], progress)
+        destination = Endpoint(target, dynamodb["target_profile"], progress)
+        report = copy_tables(origin, destination, dynamodb["tables"], progress, **options)
+    finish(report, "items", check=options["check"])
 
 
 @click.command("import")
@@ -152,7 +159,15 @@ def move_tables(source: str, target: str, options: dict[str, Any], *, replace: b
 )
 @click.option("--drop-field-ttls", is_flag=True, help="Copy hashes whose fields have TTLs, without those TTLs.")
 def import_(
-    source: str, target: str, *, replace: bool, no_check: bool, follow: bool, drop_field_ttls: bool, **dynamodb: Any
+    source: str,
+    target: str,
+    *,
+    replace: bool,
+    no_check: bool,
+    allow_empty: bool,
+    follow: bool,
+    drop_field_ttls: bool,
+    **dynamodb: Any,
 ) -> None:
     """Copy the keys and functions of a Redis or Valkey, or DynamoDB tables, into a cluster, and compare them.
 
@@ -161,9 +176,10 @@ def import_(
     """
     if follow and not source.startswith(("redis://", "rediss://", "unix://")):
         raise click.UsageError("--follow needs a running Redis or Valkey as SOURCE: redis://HOST:PORT")
+    options = {"replace": replace, "check": not no_check, "allow_empty": allow_empty}
     if is_dynamodb(source, target, dynamodb):
-        move_tables(source, target, dynamodb, replace=replace, check=not no_check)
-    options = {"replace": replace, "check": not no_check, "drop_field_ttls": drop_field_ttls}
+        move_tables(source, target, dynamodb, options)
+    options["drop_field_ttls"] = drop_field_ttls
     if follow:
         requested = SwitchRequest()
         with running("the target is not ready for clients until you run the command again and switch over") as progress:
@@ -181,21 +197,22 @@ def import_(
 
 @click.command("export")
 @copy_options
-def export(source: str, target: str, *, replace: bool, no_check: bool, **dynamodb: Any) -> None:
+def export(source: str, target: str, *, replace: bool, no_check: bool, allow_empty: bool, **dynamodb: Any) -> None:
     """Copy the keys and functions of a cluster, or its DynamoDB tables, to another server, and compare them.
 
     SOURCE is the address of any member: redis://HOST:PORT or http://HOST:PORT. TARGET is redis://HOST:PORT, a dump file
     (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. Stop the writers first.
     """
+    options = {"replace": replace, "check": not no_check, "allow_empty": allow_empty}
     if is_dynamodb(source, target, dynamodb):
-        move_tables(source, target, dynamodb, replace=replace, check=not no_check)
+        move_tables(source, target, dynamodb, options)
     if "://" not in target and not target.endswith((".rdb", ".gz")):
         raise click.UsageError("TARGET must be a URL like redis://HOST:PORT, or a file that ends in .rdb or .rdb.gz")
     with running() as progress:
         from tenure.migration.copying import copy_to_file, copy_to_server
 
         if "://" in target:
-            report = copy_to_server(source, target, progress, replace=replace, check=not no_check)
+            report = copy_to_server(source, target, progress, **options)
         else:
-            report = copy_to_file(source, Path(target), progress, replace=replace, check=not no_check)
+            report = copy_to_file(source, Path(target), progress, **options)
     finish(report, "keys", check=not no_check)

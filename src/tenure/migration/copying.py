@@ -16,13 +16,14 @@ from typing import TYPE_CHECKING
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration import held_ttls
-from tenure.migration.connection import PAUSE_S, ErrorReply, display_name, retrying
+from tenure.migration.connection import PAUSE_S, ErrorReply, retrying
 from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
 from tenure.migration.large_values import oversized, write_in_parts
+from tenure.migration.other_formats import LOAD_THE_LOG, why_no_file
 from tenure.migration.parts import PART_BYTES, in_parts
-from tenure.migration.report import MigrationError, Report
+from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT, COPYING, FINISH_IT, UNFINISHED
 from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 TTL_TOLERANCE_MS = 2000
 FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
-AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
+AOF_BASE = f"this is only the base of an append-only log; {LOAD_THE_LOG}"
 REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
 MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
@@ -44,7 +45,14 @@ FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every furthe
 
 
 def copy_to_server(
-    source: str, target: str, progress: Progress, *, replace: bool, check: bool, drop_field_ttls: bool = False
+    source: str,
+    target: str,
+    progress: Progress,
+    *,
+    replace: bool,
+    check: bool,
+    drop_field_ttls: bool = False,
+    allow_empty: bool = False,
 ) -> Report:
     """Copy from the URL or the file `source` to the URL `target`."""
     with connected(target) as server, open_source(source, server, progress) as origin:
@@ -53,11 +61,13 @@ def copy_to_server(
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
         if isinstance(origin, Server):
             inspect_source(origin, progress, copier.report)
+        if not allow_empty:
+            require_contents(origin, copier, progress)
         if takes_over := server.has_unfinished_import():
             take_over(server, replace=replace)
         copier.write(origin.entries(progress, "copying"))
         copier.load_libraries(origin.libraries())
-        if isinstance(origin, DumpFile) and origin.metadata.get(b"aof-base") == b"1":
+        if isinstance(origin, DumpFile) and origin.is_base_of_log:
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
         if takes_over:
             finish_takeover(origin, server, progress, copier.report)
@@ -84,6 +94,18 @@ def inspect_source(source: Server, progress: Progress, report: Report) -> None:
         report.refused["the primary's latest writes"] = reason
 
 
+def require_contents(source: Server | DumpFile, copier: Copier, progress: Progress) -> None:
+    """Raise `NothingFound` if there is nothing to copy and nothing to report."""
+    if any(copier.supported(source.entries(progress, "looking for keys"))) or copier.report.refused:
+        return
+    if source.libraries():
+        return
+    if isinstance(source, Server):
+        raise NothingFound(f"{source.name} has no keys: check the address, and whether the server has lost its data")
+    if not source.is_base_of_log:
+        raise NothingFound(f"{source.name} has no keys, or only expired ones: check that it is the latest dump")
+
+
 def take_over(target: Server, *, replace: bool) -> None:
     """Begin to overwrite what an unfinished import has left in the target."""
     if not replace:
@@ -105,12 +127,16 @@ def finish_takeover(source: Server | DumpFile, target: Server, progress: Progres
     target.call(b"DEL", CHECKPOINT)
 
 
-def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, check: bool) -> Report:
+def copy_to_file(
+    source: str, path: Path, progress: Progress, *, replace: bool, check: bool, allow_empty: bool = False
+) -> Report:
     """Write the contents of the server at the URL `source` to a dump file."""
     with connected(source) as server, new_file(path, replace=replace) as file:
         copier = Copier(server)
         report, written = copier.report, set()
         inspect_source(server, progress, report)
+        if not allow_empty:
+            require_contents(server, copier, progress)
 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
@@ -148,7 +174,7 @@ def open_source(source: str, target: Server, progress: Progress) -> Iterator[Ser
             dump.verify(progress)
             yield dump
     else:
-        raise MigrationError(f"{display_name(source)} is neither a file nor an address like redis://127.0.0.1:6379")
+        raise MigrationError(why_no_file(Path(source), source))
 
 
 def note_omissions(source: Server, progress: Progress) -> None:

@@ -139,6 +139,25 @@ def ziplist(data: bytes) -> list[bytes]:
     return elements
 
 
+def read_zipmap(decoder: Decoder) -> Collection:
+    """A small hash before Redis 2.6. A value may be followed by unused bytes."""
+    inner = Decoder(io.BytesIO(decoder.string()).read)
+    inner.take(1)  # the number of fields, unless there are many
+
+    def size(first: int) -> int:
+        if first == 0xFF:
+            raise ValueError("a zipmap is damaged")
+        return first if first < 0xFE else int.from_bytes(inner.take(4), "little")
+
+    elements = []
+    while (first := inner.take(1)[0]) != 0xFF:
+        elements.append(inner.take(size(first)))
+        value_bytes, unused_bytes = size(inner.take(1)[0]), inner.take(1)[0]
+        elements.append(inner.take(value_bytes))
+        inner.take(unused_bytes)
+    return Collection("hash", elements)
+
+
 def read_intset(decoder: Decoder) -> Collection:
     """A set of integers of equal width."""
     inner = Decoder(io.BytesIO(decoder.string()).read)
@@ -180,16 +199,16 @@ def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) 
     return value
 
 
-def read_expiring_hash(decoder: Decoder) -> Collection:
-    """Redis's large hash with field TTLs, which count from just before the earliest one."""
-    base_ms = decoder.integer(8) - 1
+def read_expiring_hash(decoder: Decoder, *, prerelease: bool = False) -> Collection:
+    """Redis's large hash with field TTLs. Except in 7.4's candidates, they count from just before the earliest one."""
+    base_ms = 0 if prerelease else decoder.integer(8) - 1
     fields = [(decoder.length(), decoder.string(), decoder.string()) for _ in range(decoder.length())]
     return expiring_hash(decoder, ((field, content, ttl and base_ms + ttl) for ttl, field, content in fields))
 
 
-def read_expiring_listpack(decoder: Decoder) -> Collection:
+def read_expiring_listpack(decoder: Decoder, *, prerelease: bool = False) -> Collection:
     """Redis's small hash with field TTLs."""
-    decoder.take(8)  # the earliest expiry
+    decoder.take(0 if prerelease else 8)  # the earliest expiry
     elements = elements_of(decoder.string())
     return expiring_hash(decoder, zip(elements[::3], elements[1::3], map(int, elements[2::3]), strict=True))
 
@@ -256,6 +275,11 @@ def skip_module_data(decoder: Decoder) -> Unsupported:
     return Unsupported(f"tenure does not have the module type {name}")
 
 
+def refuse_untagged_module_data(_decoder: Decoder) -> Unsupported:
+    """Only the module itself knows where such a value ends, so the rest of a file cannot be read."""
+    raise ValueError("it is a module's value from a release candidate of Redis 4.0: delete the key, and save again")
+
+
 def skip_array(decoder: Decoder) -> Unsupported:
     """Skip an array of Redis 8.8."""
     count, has_insert_index = decoder.lengths(2)
@@ -276,7 +300,9 @@ READERS: dict[int, Callable[[Decoder], Value]] = {
     3: lambda d: read_sorted_set(d, binary=False),
     4: lambda d: Collection("hash", d.strings(2)),
     5: lambda d: read_sorted_set(d, binary=True),
+    6: refuse_untagged_module_data,
     7: skip_module_data,
+    9: read_zipmap,
     10: lambda d: Collection("list", ziplist(d.string())),
     11: read_intset,
     12: lambda d: paired("zset", ziplist(d.string())),
@@ -289,6 +315,8 @@ READERS: dict[int, Callable[[Decoder], Value]] = {
     19: lambda d: read_stream(d, 2),
     20: lambda d: Collection("set", elements_of(d.string())),
     21: lambda d: read_stream(d, 3),
+    22: lambda d: read_expiring_hash(d, prerelease=True),
+    23: lambda d: read_expiring_listpack(d, prerelease=True),
     24: read_expiring_hash,
     25: read_expiring_listpack,
     26: lambda d: read_stream(d, 4),

@@ -13,6 +13,7 @@ from typing import IO, TYPE_CHECKING
 from tenure._redis.encodings.rdb import crc64
 from tenure.migration import encoder
 from tenure.migration.decoder import Decoder, skip_module_data
+from tenure.migration.other_formats import HEAD_BYTES, LOAD_THE_LOG, format_of
 from tenure.migration.report import MigrationError
 from tenure.migration.values import Entry, Unsupported, label
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
     from tenure.migration.report import Progress
 
-SLOT_INFO, FUNCTION = 244, 245
+SLOT_INFO, FUNCTION, PRERELEASE_FUNCTION = 244, 245, 246
 MODULE_AUX, IDLE, FREQUENCY, AUX, RESIZE, EXPIRY_MS, EXPIRY_S, SELECT, END = range(247, 256)
 HINTS = {SLOT_INFO: 3, IDLE: 1, RESIZE: 2}  # records that only tune a server, and how many lengths each has
 HEADER = re.compile(rb"(?:REDIS|VALKEY)(\d+)")
@@ -54,6 +55,9 @@ class DumpFile:
         computed, tail, stored, version = 0, b"", b"", 0
         tail_bytes = CHECKSUM_BYTES + END_MARK_BYTES
         with contextlib.suppress(*UNREADABLE):
+            head = self._rewind().read(HEAD_BYTES)
+            if not HEADER.fullmatch(head[:HEADER_BYTES]) and (other := format_of(head)):
+                raise MigrationError(f"{self.name} is not a dump, but {other}")
             version = read_header(self._rewind())
             data = self._rewind()
             while chunk := data.read(CHUNK_BYTES):
@@ -68,6 +72,11 @@ class DumpFile:
             pass
         if any(stored) and version >= FIRST_VERSION_WITH_CHECKSUM:  # `rdbchecksum no` stores zeros
             raise MigrationError(f"{self.name} is damaged: its checksum does not match its contents")
+
+    @property
+    def is_base_of_log(self) -> bool:
+        """Whether the file is the first of an append-only log's files, once `entries` has begun."""
+        return self.metadata.get(b"aof-base") == b"1"
 
     def libraries(self) -> list[bytes]:
         """The source code of the function libraries, once `entries` has been read."""
@@ -102,7 +111,8 @@ class DumpFile:
                         shown += done
             decoder.take(CHECKSUM_BYTES if decoder.version >= FIRST_VERSION_WITH_CHECKSUM else 0)
             if (rest := data.read(END_MARK_BYTES + 1)) and not END_MARK.fullmatch(rest):
-                raise ValueError("more data follows the end of the dump, as in an append-only file")
+                remedy = f", as in an append-only file: {LOAD_THE_LOG}" if rest[:1] in b"*#" else ""
+                raise ValueError(f"more data follows the end of the dump{remedy}")
         except UNREADABLE as error:
             place = f"byte {offset}" + ("" if key is None else f", key {label(database, key)}")
             raise MigrationError(f"{self.name} cannot be read at {place}: {error}") from error
@@ -120,6 +130,11 @@ class DumpFile:
             self.metadata[name] = decoder.string()
         elif type == FUNCTION:
             self._libraries.append(decoder.string())
+        elif type == PRERELEASE_FUNCTION:
+            raise ValueError(
+                "it has functions of a release candidate of Redis 7.0, which no later Redis reads either: "
+                "run FUNCTION FLUSH in that server, and save again"
+            )
         elif type == MODULE_AUX:
             skip_module_data(decoder)
         elif type == FREQUENCY:

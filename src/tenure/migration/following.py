@@ -17,7 +17,7 @@ from tenure.migration.copying import MEND_LINK, Copier, batches, connected, expi
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
-from tenure.migration.report import MigrationError, Report
+from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT, COPYING, UNFINISHED
 from tenure.migration.values import label
@@ -43,12 +43,14 @@ def follow(
     replace: bool,
     check: bool,
     drop_field_ttls: bool,
+    allow_empty: bool = False,
 ) -> Report:
     """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
     with contextlib.closing(Server(source)) as origin, connected(target) as server:
         server.holds_ttls = True
         copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)
-        return Follower(origin, copier, progress, switch_requested, may_restart=replace, check=check).run()
+        options = {"may_restart": replace, "check": check, "allow_empty": allow_empty}
+        return Follower(origin, copier, progress, switch_requested, **options).run()
 
 
 class Follower:
@@ -63,6 +65,7 @@ class Follower:
         *,
         may_restart: bool,
         check: bool,
+        allow_empty: bool,
     ) -> None:
         self._source = source
         self._target = copier.target
@@ -71,6 +74,7 @@ class Follower:
         self._switch_requested = switch_requested
         self._may_restart = may_restart
         self._check = check
+        self._may_end_empty = allow_empty  # also once the source has had contents
         self._replay: Replay | None = None
 
     def run(self) -> Report:
@@ -99,8 +103,11 @@ class Follower:
                     break
                 time.sleep(RECONNECT_S)
         self._target.call(b"DEL", CHECKPOINT)
-        self._copier.report.copied = sum(self._target.key_counts().values())
-        return self._copier.report
+        report = self._copier.report
+        report.copied = sum(self._target.key_counts().values())
+        if report == Report() and not self._may_end_empty and not self._replay.client_writes:
+            raise NothingFound(f"{self._source.name} has no keys, and no client has written to it: check the address")
+        return report
 
     # -------------------------------------------------------------------------------------------------------- beginning
 
@@ -157,7 +164,13 @@ class Follower:
             replica.start()
             dump = DumpFile(file, f"the dump of {self._source.name}", skew_ms)
             dump.verify(self._progress)
+            has_contents = any(dump.entries(self._progress, "looking for keys")) or bool(dump.libraries())
+            if not has_contents:
+                self._progress.note(f"{self._source.name} has no keys so far")
+            self._may_end_empty |= has_contents
             if self._may_restart and target.call(b"EXISTS", CHECKPOINT):
+                if not self._may_end_empty and sum(target.key_counts().values()) > 1:
+                    raise NothingFound(f"{self._source.name} has no keys, so --replace might delete their only copy")
                 target.call(b"FLUSHALL")
             self._require_empty_target()
             target.call(b"SET", CHECKPOINT, COPYING)

@@ -5,7 +5,9 @@ It is built in parts under a temporary name and then renamed, so clients never s
 
 from __future__ import annotations
 
+import binascii
 import dataclasses
+import itertools
 import re
 from typing import TYPE_CHECKING
 
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
 
 ADD = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
 HASH_TAG = re.compile(rb"[^{]*\{[^}]+\}")
+SLOTS = 16384
 BUSY_KEY = ErrorReply("BUSYKEY Target key name already exists.")
 
 
@@ -41,7 +44,7 @@ def write_in_parts(
     target: Server, database: int, key: bytes, value: Collection | Stream, expires_ms: int, *, replace: bool
 ) -> ErrorReply | None:
     """Do what RESTORE does; returns its error. After an interruption, the whole call may be repeated."""
-    temporary = (key if HASH_TAG.match(key) else b"{%b}" % key) + b":tenure:partial"  # in the key's hash slot
+    temporary = in_same_slot(key) + b":tenure:partial"
     _, exists = target.run_once(database, [(b"DEL", temporary), (b"EXISTS", key)])
     if exists == 1 and not replace:
         return BUSY_KEY
@@ -57,6 +60,17 @@ def write_in_parts(
         error = None if has_expired else BUSY_KEY if replies[-1] == 0 else first_error(replies)
     target.run_once(database, [(b"DEL", temporary)])
     return error
+
+
+def in_same_slot(key: bytes) -> bytes:
+    """A name that contains `key`, and stays in its slot of a Redis Cluster whatever is appended."""
+    if HASH_TAG.match(key):
+        return key
+    if key and b"}" not in key:
+        return b"{%b}" % key
+    slot = binascii.crc_hqx(key, 0) % SLOTS  # this key cannot be a tag, but some number has the same slot
+    tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOTS == slot)
+    return b"{%d}%b" % (tag, key)
 
 
 def first_error(replies: Iterable[object]) -> ErrorReply | None:

@@ -10,6 +10,13 @@ class MigrationError(Exception):
     """The migration cannot continue. The message is a sentence for the operator."""
 
 
+class NothingFound(MigrationError):
+    """The source is empty. More often than not it is the wrong one, so the copy does not count as a success."""
+
+    def __init__(self, finding: str) -> None:
+        super().__init__(f"{finding}. If the source is meant to be empty, add --allow-empty")
+
+
 class Progress(Protocol):
     """Shows the operator what a migration is doing."""
 

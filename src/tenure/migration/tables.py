@@ -15,7 +15,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tenure.migration.report import MigrationError, Report
+from tenure.migration.report import MigrationError, NothingFound, Report
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -26,17 +26,25 @@ Item = dict[str, Any]
 
 READ_BATCH, WRITE_BATCH = 100, 25  # DynamoDB's limits
 LONGEST_PAUSE_S = 5.0
+THROTTLED_S = 600.0  # for one request; DynamoDB adapts its capacity within minutes
+THROTTLES = ("ProvisionedThroughputExceededException", "ThrottlingException", "RequestLimitExceeded")
+TOO_MANY_AT_ONCE = "LimitExceededException"  # of CreateTable, while other tables are being created
+UNKNOWN_OPERATION = "UnknownOperationException"  # DynamoDB Local and other emulators lack some
+ANSWERS = {"list_tables": "TableNames", "describe_table": "Table", "scan": "Items", "batch_get_item": "Responses"}
 AWS_REGION = re.compile(r"\bdynamodb(?:-fips)?\.([a-z]+(?:-[a-z]+)+-\d+)\.")
 
 
 class Endpoint:
     """A DynamoDB endpoint, with the credentials of an AWS profile or the SDK's default ones."""
 
-    def __init__(self, url: str, profile: str | None) -> None:
+    def __init__(self, url: str, profile: str | None, progress: Progress) -> None:
         self.url = url
+        self._progress = progress
+        self._has_throttled = False
         try:
             session = boto3.Session(profile_name=profile)
             region = found[1] if (found := AWS_REGION.search(url)) else session.region_name or "us-east-1"
+            self.region = region
             config = Config(connect_timeout=10)
             self._client = session.client("dynamodb", endpoint_url=url, region_name=region, config=config)
         except (BotoCoreError, ValueError) as error:
@@ -48,12 +56,32 @@ class Endpoint:
 
     def call(self, operation: str, expected: Sequence[str] = (), **request: Any) -> Any:
         """The answer to a request. An error with an `expected` code is returned, too: it has the field "Error"."""
-        try:
-            return getattr(self._client, operation)(**request)
-        except (BotoCoreError, ClientError) as error:
-            if isinstance(error, ClientError) and error.response["Error"].get("Code") in expected:
-                return error.response
-            raise MigrationError(f"{self.url}: {error}") from error
+        give_up = time.monotonic() + THROTTLED_S
+        for _ in with_pauses():
+            try:
+                answer = getattr(self._client, operation)(**request)
+                break
+            except BotoCoreError as error:
+                raise MigrationError(f"{self.url}: {error}") from error
+            except ClientError as error:
+                if (code := error.response["Error"].get("Code")) in expected:
+                    return error.response
+                if code not in (*THROTTLES, TOO_MANY_AT_ONCE):
+                    raise MigrationError(f"{self.url}: {error}") from error
+                self._note_throttling(error, give_up)
+        if operation in ANSWERS and ANSWERS[operation] not in answer:
+            raise MigrationError(f"{self.url} does not answer as DynamoDB does: check the address and its port")
+        return answer
+
+    def _note_throttling(self, error: ClientError, give_up: float) -> None:
+        if time.monotonic() > give_up:
+            raise MigrationError(
+                f"{self.url} has throttled one request for {THROTTLED_S:.0f} s: raise the table's capacity or the "
+                f"account's quota, and run the command again ({error})"
+            ) from error
+        if not self._has_throttled:
+            self._has_throttled = True
+            self._progress.note(f"{self.url} throttles requests, so the copy slows down ({error})")
 
     def pages(self, operation: str, last: str, start: str, **request: Any) -> Iterator[Any]:
         """The pages of a listing, where the field `last` of an answer becomes `start` in the next request."""
@@ -65,13 +93,25 @@ class Endpoint:
 
 
 def copy_tables(
-    source: Endpoint, target: Endpoint, names: Sequence[str], progress: Progress, *, replace: bool, check: bool
+    source: Endpoint,
+    target: Endpoint,
+    names: Sequence[str],
+    progress: Progress,
+    *,
+    replace: bool,
+    check: bool,
+    allow_empty: bool = False,
 ) -> Report:
     """Copy the tables with these names, or all tables, and close the endpoints."""
     report = Report()
     with contextlib.closing(source), contextlib.closing(target):
         listing = source.pages("list_tables", "LastEvaluatedTableName", "ExclusiveStartTableName")
         names = names or [name for page in listing for name in page["TableNames"]]
+        if not names and not allow_empty:
+            raise NothingFound(
+                f"{source.url} has no table in region {source.region}: check the address, and use the region and the "
+                "access key of your programs, by --source-profile or AWS_DEFAULT_REGION"
+            )
         tables = [TableCopy(source, target, name, progress, report) for name in dict.fromkeys(names)]
         for table in tables:
             table.create()
@@ -87,6 +127,7 @@ def copy_tables(
 def definition(table: Item) -> Item:
     """The CreateTable request for a table's description. Encryption keys are left out: they belong to one account."""
     on_demand = table.get("BillingModeSummary", {}).get("BillingMode") == "PAY_PER_REQUEST"
+    on_demand |= not table.get("ProvisionedThroughput", {}).get("ReadCapacityUnits")  # emulators may omit the mode
 
     def pick(described: Item, *names: str) -> Item:
         return {name: described[name] for name in names if name in described}
@@ -161,8 +202,8 @@ class TableCopy:
         """Create the table in the target unless it exists, and wait until it can be used."""
         self._progress.begin(f"creating {self._name}")
         if self._describe_target() is None:
-            arn = self._table["TableArn"]
-            pages = self._source.pages("list_tags_of_resource", "NextToken", "NextToken", ResourceArn=arn)
+            request = {"ResourceArn": self._table["TableArn"], "expected": [UNKNOWN_OPERATION]}
+            pages = self._source.pages("list_tags_of_resource", "NextToken", "NextToken", **request)
             tags = [tag for page in pages for tag in page.get("Tags", ()) if not tag["Key"].startswith("aws:")]
             self._target.call("create_table", **definition(self._table) | ({"Tags": tags} if tags else {}))
         for _ in with_pauses():
@@ -199,13 +240,16 @@ class TableCopy:
 
     def copy_time_to_live(self) -> None:
         """Let items expire in the target if they do in the source."""
+        request: Item = {"TableName": self._name, "expected": [UNKNOWN_OPERATION]}
         wanted, found = (
-            one.call("describe_time_to_live", TableName=self._name)["TimeToLiveDescription"]
+            one.call("describe_time_to_live", **request).get("TimeToLiveDescription", {"TimeToLiveStatus": "DISABLED"})
             for one in (self._source, self._target)
         )
         if wanted["TimeToLiveStatus"] in ("ENABLED", "ENABLING") and found["TimeToLiveStatus"] == "DISABLED":
             setting = {"Enabled": True, "AttributeName": wanted["AttributeName"]}
-            self._target.call("update_time_to_live", TableName=self._name, TimeToLiveSpecification=setting)
+            if "Error" in self._target.call("update_time_to_live", **request, TimeToLiveSpecification=setting):
+                reason = f"{self._target.url} has no UpdateTimeToLive, so items never expire there"
+                self._report.refused[f"the time to live of table {self._name}"] = reason
 
     def _key(self, item: Item) -> Item:
         return {name: item[name] for name in self._key_types}

@@ -1,13 +1,19 @@
 """DynamoDB tables move from one endpoint to another."""
 
 import contextlib
+import http.server
+import json
 import os
+import threading
+import urllib.error
+import urllib.request
 
 import boto3
 import pytest
 
 from memory_space import MemorySpace
 from tenure.adapters.dynamodb import serve
+from tenure.migration import tables
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.tables import Endpoint, copy_tables
 
@@ -58,7 +64,7 @@ def clients(tmp_path, monkeypatch):
 
 
 def copy(old, new, *, replace=False, kind=Endpoint):
-    endpoints = Endpoint(old.meta.endpoint_url, "old"), kind(new.meta.endpoint_url, "new")
+    endpoints = Endpoint(old.meta.endpoint_url, "old", Notes()), kind(new.meta.endpoint_url, "new", Notes())
     return copy_tables(*endpoints, ["plain"], Notes(), replace=replace, check=True)
 
 
@@ -132,3 +138,102 @@ def test_a_table_with_another_key_is_refused(clients):
     create_plain(clients[1], AttributeDefinitions=attributes(id="N"))
     with pytest.raises(MigrationError, match="another primary key"):
         copy(*clients)
+
+
+@pytest.fixture
+def standing_in(clients, monkeypatch):
+    """Makes endpoints of tenure behind a relay. `answer(operation)` returns a status and a body, or None to pass on."""
+    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with contextlib.ExitStack() as stack:
+
+        def endpoint(profile, answer, notes):
+            behind = clients[profile == "new"].meta.endpoint_url
+
+            class Relay(http.server.BaseHTTPRequestHandler):
+                def do_POST(self):
+                    request = self.rfile.read(int(self.headers["Content-Length"]))
+                    status, body = answer(self.headers["X-Amz-Target"].partition(".")[2]) or self.passed_on(request)
+                    self.send_response(status)
+                    self.end_headers()
+                    self.wfile.write(body)
+
+                def passed_on(self, request):
+                    try:
+                        reply = direct.open(urllib.request.Request(behind, request, dict(self.headers)), timeout=30)
+                    except urllib.error.HTTPError as error:
+                        reply = error
+                    with reply:
+                        return reply.status, reply.read()
+
+                def log_message(self, *_):
+                    pass
+
+            server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Relay))
+            thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+            thread.start()
+            stack.callback(thread.join)
+            stack.callback(server.shutdown)
+            return Endpoint(f"http://127.0.0.1:{server.server_port}", profile, notes)
+
+        def copied(source=lambda _: None, target=lambda _: None, notes=None, **options):
+            notes = Notes() if notes is None else notes
+            ends = endpoint("old", source, notes), endpoint("new", target, notes)
+            return copy_tables(*ends, [], notes, replace=False, check=True, **options)
+
+        yield copied
+
+
+def refusal(code):
+    return 400, json.dumps({"__type": code, "message": "no"}).encode()
+
+
+def lacking(*words):
+    return lambda operation: refusal("UnknownOperationException") if any(one in operation for one in words) else None
+
+
+def test_a_copy_goes_on_after_throttling(clients, standing_in):
+    create_plain(clients[0])
+    clients[0].put_item(TableName="plain", Item={"id": {"S": "a"}})
+    refusals = {
+        "Scan": ["ProvisionedThroughputExceededException"] * 2,
+        "CreateTable": ["LimitExceededException"],
+        "BatchGetItem": ["RequestLimitExceeded"],
+        "BatchWriteItem": ["ThrottlingException"],
+    }
+
+    def throttle(operation):
+        return refusal(refusals[operation].pop()) if refusals.get(operation) else None
+
+    notes = Notes()
+    assert standing_in(throttle, throttle, notes) == Report(1)
+    assert not any(refusals.values())
+    assert ["throttles" in note for note in notes] == [True, True]
+
+
+def test_throttling_without_end_names_the_remedy(standing_in, monkeypatch):
+    monkeypatch.setattr(tables, "THROTTLED_S", 0.1)
+    with pytest.raises(MigrationError, match="raise the table's capacity"):
+        standing_in(lambda _: refusal("ThrottlingException"))
+
+
+def test_an_emulator_may_lack_tags_and_time_to_live(clients, standing_in):
+    create_plain(clients[0])
+    clients[0].put_item(TableName="plain", Item={"id": {"S": "a"}})
+    clients[0].update_time_to_live(TableName="plain", TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"})
+    assert standing_in(source=lacking("Tags", "TimeToLive")) == Report(1)
+    assert list(standing_in(target=lacking("TimeToLive")).refused) == ["the time to live of table plain"]
+
+
+def test_a_source_without_tables_is_no_success(clients, standing_in):
+    with pytest.raises(MigrationError, match="no table in region eu-west-1"):
+        standing_in()
+    assert standing_in(allow_empty=True) == Report()
+    create_plain(clients[0])
+    assert standing_in() == Report()
+
+
+def test_another_web_server_is_named_as_such(standing_in):
+    with pytest.raises(MigrationError, match="does not answer as DynamoDB does"):
+        standing_in(lambda _: (200, b"<html>Welcome</html>"))
