@@ -115,6 +115,11 @@ class Connection:
             self.socket.sendall(b"".join(map(pack, commands)))
             return [self._reply() for _ in commands]
 
+    def receive(self) -> Any:
+        """The next message for a subscriber."""
+        with self.guarded():
+            return self._reply()
+
     def _reply(self) -> Any:
         line = self._replies.readline(LINE_BYTES)
         if not line.endswith(b"\r\n"):

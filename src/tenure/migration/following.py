@@ -1,8 +1,9 @@
 """`Follower`: copies a server that is in use, keeps up with its writes, and finishes when the operator switches over.
 
 The target belongs to the follower until then: it starts empty, no key expires in it, and no client may write to it.
-A switch succeeds only if no client has written to the source from before the comparison until after it. A source
-that is a replica must also hear from its primary in that time: without its primary it is quiet, too.
+Keys are compared meanwhile. A switch compares what is left, and succeeds only if no client has written to the source
+from before that until after it. A source that is a replica must also hear from its primary in that time: without its
+primary it is quiet, too.
 """
 
 from __future__ import annotations
@@ -12,9 +13,12 @@ import itertools
 import time
 from typing import TYPE_CHECKING
 
+from tenure.migration.comparison import Comparison
 from tenure.migration.connection import RETRY_S, Interrupted
 from tenure.migration.copying import MEND_LINK, Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
+from tenure.migration.early_ttls import EarlyTtls
+from tenure.migration.parts import by_database
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import Replica
 from tenure.migration.report import MigrationError, NothingFound, Report
@@ -23,9 +27,11 @@ from tenure.migration.unfinished import CHECKPOINT, COPYING, UNFINISHED
 from tenure.migration.values import label
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
+    from tenure.migration.parts import Address
     from tenure.migration.report import Progress
+    from tenure.migration.values import Entry
 
 POLL_S = 0.1
 QUIET_S = 0.5
@@ -56,6 +62,8 @@ def follow(
 class Follower:
     """One run of `tenure import --follow`."""
 
+    _comparison: Comparison  # of the current link
+
     def __init__(
         self,
         source: Server,
@@ -76,6 +84,7 @@ class Follower:
         self._check = check
         self._may_end_empty = allow_empty  # also once the source has had contents
         self._replay: Replay | None = None
+        self._ttls = EarlyTtls(self._target)
 
     def run(self) -> Report:
         """Follow, through broken links and elections, until the switch is complete."""
@@ -186,15 +195,17 @@ class Follower:
     # -------------------------------------------------------------------------------------------------------- following
 
     def _follow_and_switch(self, replica: Replica, replay: Replay) -> None:
+        self._comparison = Comparison(self._source, self._copier, replay, self._ttls, self._progress, check=self._check)
         try:
-            self._keep_up(replica, replay)
-            self._switch(replica, replay)
+            with contextlib.closing(self._comparison):
+                self._keep_up(replica, replay)
+                self._switch(replica, replay)
         except Interrupted:
             # The source may be lost for good. Then the writes that have arrived exist nowhere else.
             replica.stop_receiving()
             with contextlib.suppress(Interrupted):
                 while True:
-                    self._step(replica, replay)
+                    replay.apply(replica.commands(POLL_S))
             raise
 
     def _source_offset(self, replica: Replica) -> int:
@@ -205,9 +216,19 @@ class Follower:
             raise Interrupted(f"{self._source.name} was restarted or replaced")
         return offset
 
-    def _step(self, replica: Replica, replay: Replay) -> None:
-        replay.apply(replica.commands(POLL_S))
+    def _step(self, replica: Replica, replay: Replay, timeout_s: float = POLL_S) -> None:
+        replay.apply(commands := replica.commands(timeout_s))
         replica.applied_offset = replay.checkpoint.offset
+        self._comparison.note(command for command, _ in commands)
+
+    def _step_and_compare(self, replica: Replica, replay: Replay) -> None:
+        """Writes come first: keys are compared only while the target keeps up."""
+        if self._comparison.has_work:
+            self._step(replica, replay, 0)
+            self._catch_up(replica, replay)
+            self._comparison.advance()
+        else:
+            self._step(replica, replay)
 
     def _catch_up(self, replica: Replica, replay: Replay) -> None:
         """Apply everything that the source has done until now."""
@@ -218,16 +239,18 @@ class Follower:
     def _follow_for(self, seconds: float, replica: Replica, replay: Replay) -> None:
         until = time.monotonic() + seconds
         while time.monotonic() < until:
-            self._step(replica, replay)
+            self._step_and_compare(replica, replay)
 
     def _keep_up(self, replica: Replica, replay: Replay) -> None:
         self._progress.begin("catching up")
         self._catch_up(replica, replay)
+        while self._comparison.is_sweeping:
+            self._step_and_compare(replica, replay)
         self._progress.note("caught up; following the source's writes")
         status_at = 0.0
         while not self._switch_requested():
-            self._step(replica, replay)
-            if time.monotonic() > status_at:
+            self._step_and_compare(replica, replay)
+            if time.monotonic() > status_at and not self._comparison.is_sweeping:
                 status_at = time.monotonic() + STATUS_S
                 behind = max(0, self._source_offset(replica) - replay.checkpoint.offset)
                 self._progress.begin(f"following: {replay.client_writes:,} writes, {behind:,} bytes behind")
@@ -245,15 +268,18 @@ class Follower:
             self._catch_up(replica, replay)
             if replay.client_writes != writes:
                 continue
+            self._comparison.finish()
+            suspects = sorted(self._comparison.suspects)
             # From here on, keys may be newer than the checkpoint or expire, so a later write may not replay exactly.
             exact, replay.exact = replay.exact, False
             self._copier.report = Report()
             if not exact:
-                self._repair(replica, replay)
+                self._repair(suspects, replica, replay)
             if self._check:
-                self._compare(replica, replay)
+                self._compare(suspects, replica, replay)
             self._wait_for_primary(replica, replay, pings)
-            self._target.release_ttls(self._progress)
+            self._progress.begin("starting the last TTLs")
+            self._ttls.release_rest(suspects)
             self._catch_up(replica, replay)
             if replay.client_writes == writes:
                 return
@@ -276,34 +302,43 @@ class Follower:
                 )
             self._follow_for(POLL_S, replica, replay)
 
-    def _repair(self, replica: Replica, replay: Replay) -> None:
+    def _repair(self, suspects: list[Address], replica: Replica, replay: Replay) -> None:
         """Make the target equal to the source, which is quiet now."""
         copier, report = self._copier, self._copier.report
-        entries = copier.supported(self._source.entries(self._progress, "finding differences"))
+        entries = copier.supported(self._entries(suspects, "finding differences"))
         # A source that has restarted may have older values, or none. So each change is preceded by a check of it.
         for _, batch in batches(copier.differing(entries)):
             self._source_offset(replica)
             copier.write(batch)
-        libraries, surplus = self._source.libraries(), self._surplus()
+        libraries, surplus = self._source.libraries(), self._surplus(suspects)
         self._catch_up(replica, replay)
         copier.load_libraries(libraries)
         for database, keys in surplus:
             self._target.call(b"DEL", *keys, database=database)
         self._progress.note(f"{report.copied} keys copied again, {sum(len(keys) for _, keys in surplus)} deleted")
 
-    def _compare(self, replica: Replica, replay: Replay) -> None:
-        self._copier.compare(self._source.entries(self._progress, "comparing"))
-        surplus = self._surplus()
+    def _compare(self, suspects: list[Address], replica: Replica, replay: Replay) -> None:
+        self._copier.compare(self._entries(suspects, "comparing the keys that differed"))
+        surplus = self._surplus(suspects)
         self._catch_up(replica, replay)  # removes the keys that have expired in the source meanwhile
         for database, keys in surplus:
             found = self._target.read(database, keys)
             self._copier.report.different += (label(database, one.key) for one in found if one and not expiring(one))
 
-    def _surplus(self) -> list[tuple[int, list[bytes]]]:
+    def _entries(self, suspects: list[Address], activity: str) -> Iterator[Entry]:
+        """What the source has under these keys."""
+        self._progress.begin(activity, len(suspects))
+        for database, keys in by_database(suspects):
+            if self._source.has_database(database):
+                yield from filter(None, self._source.read(database, keys))
+            self._progress.advance(len(keys))
+
+    def _surplus(self, suspects: list[Address]) -> list[tuple[int, list[bytes]]]:
         """Batches of the target's keys that the source lacks, or that are only fragments of a refused value."""
         surplus, refused = [], self._copier.report.refused
-        for database, keys in self._target.keys(self._progress, "looking for deleted keys"):
-            found = zip(keys, self._source.require(database, [(b"EXISTS", key) for key in keys]), strict=True)
-            if batch := [key for key, exists in found if not exists or label(database, key) in refused]:
+        for database, keys in by_database(suspects):
+            in_source = self._source.existing(database, keys)
+            in_target = self._target.existing(database, keys)
+            if batch := sorted(key for key in in_target if key not in in_source or label(database, key) in refused):
                 surplus.append((database, batch))
         return surplus

@@ -1,8 +1,8 @@
 """Keeps keys from expiring in a target that follows another server.
 
 The target lags behind its source. If it expired keys by itself, it would lose a session whose TTL the source has just
-renewed. So, as on a replica, only the source's DEL removes an expired key. Until the switch, every expiry is moved
-some 30,000 years into the future, where it is recognizable and can be moved back exactly once.
+renewed. So, as on a replica, only the source's DEL removes an expired key. Every expiry that arrives is moved
+some 30,000 years into the future, where it is recognizable and can be moved back exactly once; `EarlyTtls` says when.
 """
 
 from __future__ import annotations

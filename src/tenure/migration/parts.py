@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import collections
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
 T = TypeVar("T")
+Address = tuple[int, bytes]  # of a key: its database and its name
 
 PART_BYTES = 1 << 20
 PART_ELEMENTS = 1000
@@ -26,3 +28,13 @@ def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[lis
         total += size
     if part:
         yield part
+
+
+def by_database(addresses: Iterable[Address]) -> Iterator[tuple[int, list[bytes]]]:
+    """Batches of the keys of one database."""
+    names = collections.defaultdict(list)
+    for database, key in addresses:
+        names[database].append(key)
+    for database in sorted(names):
+        for part in in_parts(names[database], len):
+            yield database, part

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import functools
+import itertools
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -191,6 +192,12 @@ class Server:
                 yield database, keys
                 progress.advance(len(keys))
 
+    def existing(self, database: int, keys: list[bytes]) -> set[bytes]:
+        """Those of the keys that exist."""
+        if not self.has_database(database):
+            return set()
+        return set(itertools.compress(keys, self.require(database, [(b"EXISTS", key) for key in keys])))
+
     def entries(self, progress: Progress, activity: str) -> Iterator[Entry]:
         """Every key with its value. Each is read at a moment of its own."""
         for database, keys in self.keys(progress, activity):
@@ -220,6 +227,10 @@ class Server:
     def release_ttls(self, progress: Progress) -> None:
         """Give every key whose TTL is held its true expiry."""
         for database, keys in self.keys(progress, "starting the TTLs"):
-            stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
-            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
-            self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])
+            self.release_ttls_of(database, keys)
+
+    def release_ttls_of(self, database: int, keys: list[bytes]) -> None:
+        """The same for these keys."""
+        stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
+        dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
+        self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])

@@ -1,6 +1,6 @@
 """Recognizes a store that `tenure import --follow` has begun to fill, and has not switched over to.
 
-Such a store has the import's checkpoint among its keys. It may lack keys and writes, and its keys do not expire.
+Such a store has the import's checkpoint among its keys. It may lack keys and writes, and some keys do not expire.
 Members import this module, so it needs no Redis client.
 """
 
@@ -12,7 +12,7 @@ __all__: list[str] = []
 
 CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
 COPYING = b"copying"  # in place of the checkpoint, while the keys belong to no position in the source's history
-UNFINISHED = "an import with --follow has not switched over, so writes may be missing and keys do not expire"
+UNFINISHED = "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
 FINISH_IT = "switch over, after running `tenure import --follow` again if it has ended"
 
 

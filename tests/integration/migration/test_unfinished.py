@@ -31,7 +31,7 @@ def source(start, member):
     """A server whose import into `member` was interrupted after it had caught up."""
     source = start()
     source("SET session 1 EX 7200")
-    source("SET cart 2 EX 7200")
+    source("SET cart 2 EX 100")  # near enough to be held
     abandon(source, member)
     return source
 
@@ -47,12 +47,12 @@ def test_keys_that_the_source_has_deleted_since_are_listed_and_expire(source, me
     source("DEL cart")
     (listed,) = copy(source.url, member, replace=True, check=False).different
     assert listed.startswith("b'cart'")
-    assert 0 < member("TTL cart") <= 7200
+    assert 0 < member("TTL cart") <= 100
 
 
 def test_held_ttls_differ_also_without_the_checkpoint(source, member):
     member("DEL", CHECKPOINT)
-    assert sorted(copy(source.url, member).refused) == ["b'cart'", "b'session'"]
+    assert list(copy(source.url, member).refused) == ["b'cart'"]
 
 
 def test_an_export_has_true_ttls_and_reports_the_import(source, member, start, tmp_path):

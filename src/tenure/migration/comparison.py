@@ -1,0 +1,237 @@
+"""`Comparison`: compares a following target with its source, so that the switch has only the latest writes left.
+
+A sweep examines every key once. A key that changes afterwards, on either side, is examined again. So every key is in
+one of three states: equal and unchanged since, waiting to be examined, or a suspect. While clients write, a suspect
+may only be ahead in the source. The verdict on suspects falls at the switch, when the source is quiet.
+
+If it is not known which keys have changed, all results are void, and a new sweep is needed.
+"""
+
+from __future__ import annotations
+
+import collections
+import functools
+import itertools
+import math
+import time
+from typing import TYPE_CHECKING
+
+from tenure.migration.connection import Interrupted, retrying
+from tenure.migration.copying import expiring, matches
+from tenure.migration.parts import PART_BYTES
+from tenure.migration.report import MigrationError
+from tenure.migration.server import BATCH_KEYS
+from tenure.migration.target_watch import TargetWatch
+from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.values import Collection, size_bytes
+from tenure.migration.written_keys import WrittenKeys
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tenure.migration.connection import Command
+    from tenure.migration.copying import Copier
+    from tenure.migration.early_ttls import EarlyTtls
+    from tenure.migration.parts import Address
+    from tenure.migration.replay import Replay
+    from tenure.migration.report import Progress
+    from tenure.migration.server import Server
+    from tenure.migration.values import Entry
+
+REST_S = 1.0  # a key is examined once it has rested this long; one that keeps changing waits for the switch
+SWEEP_AGAIN_S = 60.0  # or a source that keeps voiding the results would be read without a pause
+
+
+class Comparison:
+    """The comparison during one replication link. After a broken link, the source may be another process.
+
+    Attributes:
+        suspects: the keys that differed, or could not be copied, when they were last examined.
+    """
+
+    def __init__(
+        self, source: Server, copier: Copier, replay: Replay, ttls: EarlyTtls, progress: Progress, *, check: bool
+    ) -> None:
+        """Without `check`, keys are compared only if the replay is not exact. Their TTLs are adjusted in any case."""
+        self.suspects: set[Address] = set()
+        self._source = source
+        self._target = copier.target
+        self._drops_field_ttls = copier.drop_field_ttls
+        self._replay = replay
+        self._ttls = ttls
+        self._progress = progress
+        self._check = check
+        self._written = WrittenKeys(self._target, source)
+        self._has_database = functools.cache(lambda server, database: server.has_database(database))
+        self._watch: TargetWatch | None = None  # None: the results are void
+        self._sweep: Iterator[None] | None = None
+        self._sweep_at = 0.0
+        self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # when; the oldest first
+        self._large: set[bytes] = set()  # reading these blocks the source, so a change of them waits for the switch
+        self._postponed: set[bytes] = set()
+
+    def close(self) -> None:
+        """Give up the results."""
+        if self._watch is not None:
+            self._watch.close()
+        self._watch = self._sweep = None
+
+    @property
+    def is_sweeping(self) -> bool:
+        """Whether a sweep is under way, or due."""
+        return self._sweep is not None or (self._watch is None and time.monotonic() >= self._sweep_at)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether to call `advance`. Rested keys wait a little longer, so that they make batches."""
+        oldest = next(iter(self._changed.values()), math.inf)
+        return self.is_sweeping or (self._watch is not None and oldest + 1.5 * REST_S <= time.monotonic())
+
+    # ---------------------------------------------------------------------------------------------------------- changes
+
+    def note(self, commands: Iterable[Command]) -> None:
+        """Take note of commands that were replayed, and of all else that has changed. Call it often."""
+        for command in commands:
+            if command[0].upper() == b"SWAPDB":
+                self._replay.exact = False  # released TTLs have moved, and may end before they are held again
+            if (names := self._written.of(command)) is None:
+                self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
+            else:
+                self._touch(names)
+        if late := self._ttls.hold_due():
+            self._replay.exact = False
+            self._touch(late)
+        self._touch(self._changed_in_target())
+
+    def _changed_in_target(self) -> list[bytes]:
+        if self._watch is None:
+            return []
+        if (names := self._watch.changed()) is None:
+            self._void(f"{self._target.name} was flushed, or the connection to it broke")
+        return names or []
+
+    def _wait_for_member(self) -> None:
+        """A member reports a change when it applies it, which may be after its reply. A read waits for that."""
+        self._target.call(b"EXISTS", CHECKPOINT)
+
+    def _touch(self, names: Iterable[bytes]) -> None:
+        now = time.monotonic()
+        for name in names if self._watch is not None else ():
+            if name in self._large:
+                self._postponed.add(name)
+            elif name != CHECKPOINT:
+                self._changed[name] = now
+                self._changed.move_to_end(name)
+
+    def _void(self, reason: str) -> None:
+        if self._watch is not None:
+            self._progress.note(f"{reason}; all keys will be compared again, and a switch takes longer until then")
+        elif not self._sweep_at:
+            return  # the first sweep has not begun
+        self.close()
+        self._sweep_at = max(self._sweep_at, time.monotonic() + SWEEP_AGAIN_S)
+
+    # ------------------------------------------------------------------------------------------------------------- work
+
+    def advance(self) -> None:
+        """Examine one batch of keys."""
+        if self._watch is None and self.is_sweeping:
+            self._begin_sweep()
+        elif self._sweep is not None:
+            if next(self._sweep, StopIteration) is StopIteration:
+                self._sweep = None
+                if self._sweep_at:
+                    self._progress.note("all keys are compared again")
+        elif self._watch is not None:
+            rested_at = time.monotonic() - REST_S
+            rested = itertools.takewhile(lambda one: one[1] <= rested_at, self._changed.items())
+            names = [name for name, _ in itertools.islice(rested, BATCH_KEYS)]
+            for name in names:
+                del self._changed[name]
+            self._examine_everywhere(names)
+
+    def finish(self) -> None:
+        """Examine all that is left. Unless clients write meanwhile, only suspects differ afterwards."""
+        self._wait_for_member()
+        self.note(())
+        if self._watch is None and self._sweep_at < math.inf:
+            self._begin_sweep()
+        while self._sweep is not None:
+            self.advance()
+        self._progress.begin("comparing the latest writes")
+        if self._watch is not None:
+            names = [*self._changed, *self._postponed]
+            self._changed.clear()
+            self._postponed.clear()
+            self._examine_everywhere(names)
+        if self._watch is None:
+            self.suspects.clear()
+            for _ in self._examine_all():
+                pass
+
+    def _begin_sweep(self) -> None:
+        for collection in (self.suspects, self._changed, self._large, self._postponed):
+            collection.clear()
+        if self._source.info(b"replication").get("slave_read_only") == "0":
+            self._wait_for_switch(f"{self._source.name} is a writable replica, which does not pass on its own writes")
+            return
+        self._wait_for_member()  # or the end of the first copy would count as changes
+        try:
+            self._watch = retrying(lambda: TargetWatch(self._target.url))
+        except Interrupted:
+            raise
+        except MigrationError as error:
+            self._wait_for_switch(str(error))
+        else:
+            self._sweep = self._examine_all()
+
+    def _wait_for_switch(self, reason: str) -> None:
+        self._sweep_at = math.inf
+        self._progress.note(f"{reason}, so all keys are compared at the switch")
+
+    def _examine_all(self) -> Iterator[None]:
+        """A sweep; it yields after each batch. SCAN misses only keys that change meanwhile."""
+        for database, keys in self._target.keys(self._progress, "comparing" if self._check else "starting the TTLs"):
+            self._examine(database, keys)
+            yield
+        for database, keys in self._source.keys(self._progress, "looking for missing keys") if self._compares else ():
+            existing = self._target.existing(database, keys)
+            self._examine(database, [key for key in keys if key not in existing])
+            yield
+
+    def _examine_everywhere(self, names: list[bytes]) -> None:
+        for database in sorted({*self._source.key_counts(), *self._target.key_counts()}) if names else ():
+            for start in range(0, len(names), BATCH_KEYS):
+                self._examine(database, names[start : start + BATCH_KEYS])
+
+    @property
+    def _compares(self) -> bool:
+        return self._check or not self._replay.exact
+
+    def _examine(self, database: int, keys: list[bytes]) -> None:
+        if not keys:
+            return
+        if self._has_database(self._target, database):
+            self._touch(self._changed_in_target())
+            if adjusted := set(self._ttls.adjust(database, keys)):
+                self._wait_for_member()
+                self._touch([name for name in self._changed_in_target() if name not in adjusted])
+        if not self._compares:
+            return
+        pairs = zip(keys, *(self._read(one, database, keys) for one in (self._source, self._target)), strict=True)
+        for key, expected, found in pairs:
+            if expected is not None and size_bytes(expected.value) > PART_BYTES:
+                self._large.add(key)
+            if self._is_equal(expected, found):
+                self.suspects.discard((database, key))
+            else:
+                self.suspects.add((database, key))
+
+    def _read(self, server: Server, database: int, keys: list[bytes]) -> Iterable[Entry | None]:
+        return server.read(database, keys) if self._has_database(server, database) else [None] * len(keys)
+
+    def _is_equal(self, expected: Entry | None, found: Entry | None) -> bool:
+        if expected is None:
+            return found is None or expiring(found)
+        has_field_ttls = isinstance(expected.value, Collection) and expected.value.has_field_ttls
+        return matches(expected, found) and (self._drops_field_ttls or not has_field_ttls)

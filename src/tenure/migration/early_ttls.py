@@ -1,0 +1,92 @@
+"""`EarlyTtls`: starts the TTLs of a following target before the switch, except for those that end soon.
+
+Starting them all at the switch would stop the writers for a time that grows with the number of keys. A held TTL matters
+only around its true date, when a renewal may be on its way. So a distant TTL is released, and held again in time.
+"""
+
+from __future__ import annotations
+
+import heapq
+from typing import TYPE_CHECKING
+
+from tenure.migration import held_ttls
+from tenure.migration.copying import TTL_TOLERANCE_MS
+from tenure.migration.parts import by_database
+from tenure.migration.values import now_ms
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from tenure.migration.parts import Address
+    from tenure.migration.server import Server
+
+MARGIN_MS = 120_000  # longer than an import waits for a server
+PERIOD_MS = 10_000  # the keys of one period are held together
+
+
+class EarlyTtls:
+    """Knows which of the keys that it was shown are held, and when each of the others must be."""
+
+    def __init__(self, target: Server) -> None:
+        self._target = target
+        self._held: set[Address] = set()
+        self._due: dict[int, set[Address]] = {}  # the released keys, by the period at whose start they are held
+        self._period_of: dict[Address, int] = {}
+        self._periods: list[int] = []  # a heap of the keys of `_due`
+
+    def adjust(self, database: int, keys: list[bytes]) -> list[bytes]:
+        """Hold the TTLs that end soon, and release the others. Returns the keys that this has changed."""
+        stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
+        current, changes = now_ms() // PERIOD_MS, {}
+        for key, old in zip(keys, stored, strict=True):
+            address = database, key
+            self._forget(address)
+            if old < 0:
+                continue
+            new = held_ttls.released(old)
+            if (period := (new - self._target.skew_ms - MARGIN_MS) // PERIOD_MS) > current:
+                self._schedule(address, period)
+            else:
+                self._held.add(address)
+                new = held_ttls.held(new)
+            if new != old:
+                changes[key] = new
+        self._target.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, new in changes.items()])
+        return list(changes)
+
+    def hold_due(self) -> list[bytes]:
+        """Hold the TTLs that have come near. Returns the keys for which that may have been too late."""
+        late: list[bytes] = []
+        while self._periods and (period := self._periods[0]) <= now_ms() // PERIOD_MS:
+            addresses = list(self._due[period])
+            try:
+                for database, keys in by_database(addresses):
+                    self.adjust(database, keys)
+            except BaseException:  # the next call must judge all of them
+                for address in addresses:
+                    self._forget(address)
+                    self._schedule(address, period)
+                raise
+            if now_ms() + TTL_TOLERANCE_MS >= period * PERIOD_MS + MARGIN_MS:
+                late += (key for _, key in addresses)
+            if not self._due[period]:  # it is not empty if the clock was set back
+                del self._due[heapq.heappop(self._periods)]
+        return late
+
+    def release_rest(self, others: Iterable[Address]) -> None:
+        """Release the TTLs that end soon, and those of `others`."""
+        for database, keys in by_database(self._held.union(others)):
+            if self._target.has_database(database):
+                self._target.release_ttls_of(database, keys)
+
+    def _schedule(self, address: Address, period: int) -> None:
+        if period not in self._due:
+            self._due[period] = set()
+            heapq.heappush(self._periods, period)
+        self._due[period].add(address)
+        self._period_of[address] = period
+
+    def _forget(self, address: Address) -> None:
+        self._held.discard(address)
+        if (period := self._period_of.pop(address, None)) is not None:
+            self._due[period].remove(address)

@@ -1,0 +1,41 @@
+"""`TargetWatch`: learns which keys change in the target, by the invalidation messages of client-side caching.
+
+No client may write to the target of an import. If one does, a key that was compared already must be compared again.
+"""
+
+from __future__ import annotations
+
+from tenure.migration.connection import Connection, Interrupted
+from tenure.migration.large_values import first_error
+from tenure.migration.report import MigrationError
+
+
+class TargetWatch:
+    """One connection that receives the names of all changed keys, without their databases."""
+
+    def __init__(self, url: str) -> None:
+        """Begin to watch. Raises `MigrationError` if the target refuses."""
+        self._connection = connection = Connection(url)
+        replies = connection.run([(b"CLIENT", b"ID")])
+        if not first_error(replies):
+            tracking = (b"CLIENT", b"TRACKING", b"ON", b"BCAST", b"REDIRECT", b"%d" % replies[0])
+            replies = connection.run([tracking, (b"SUBSCRIBE", b"__redis__:invalidate")])
+        if error := first_error(replies):
+            connection.close()
+            raise MigrationError(f"{connection.name} refuses CLIENT TRACKING or SUBSCRIBE ({error})")
+
+    def close(self) -> None:
+        """Stop watching."""
+        self._connection.close()
+
+    def changed(self) -> list[bytes] | None:
+        """The keys that have changed since the last call; None if any key may have."""
+        names: list[bytes] = []
+        try:
+            (reply,) = self._connection.run([(b"PING",)])
+            while reply[0] == b"message" and reply[2] is not None:
+                names += reply[2]
+                reply = self._connection.receive()
+        except Interrupted:
+            return None
+        return names if reply[0] == b"pong" else None

@@ -1,0 +1,52 @@
+"""`WrittenKeys`: the keys that a replicated command may have changed. It may name too many, but never too few."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure.migration.connection import ErrorReply, Interrupted
+from tenure.migration.replay import NOT_WRITES
+
+if TYPE_CHECKING:
+    from tenure.migration.connection import Command
+    from tenure.migration.server import Server
+
+WITHOUT_KEYS = (*NOT_WRITES, b"PING", b"SELECT", b"MULTI", b"EXEC", b"FUNCTION", b"SCRIPT")
+ALL_ARGUMENTS = slice(1, None)
+MAX_NAME_BYTES = 1 << 16  # a longer argument is a value, which must not be kept and sent as the name of a key
+
+
+class WrittenKeys:
+    """Learns from COMMAND INFO where the keys of each command are."""
+
+    def __init__(self, *servers: Server) -> None:
+        """The first of `servers` that knows a command decides."""
+        self._servers = servers
+        self._positions: dict[bytes, slice | None] = dict.fromkeys(WITHOUT_KEYS, slice(0))
+        self._positions[b"XGROUP"] = slice(2, 3)  # only its subcommands declare keys
+
+    def of(self, command: Command) -> Command | None:
+        """The names of the keys, in whichever database; None if the command may have changed any key."""
+        name = command[0].upper()
+        if name not in self._positions:
+            self._positions[name] = self._look_up(name)
+        positions = self._positions[name]
+        if positions is None or (positions is ALL_ARGUMENTS and max(map(len, command)) > MAX_NAME_BYTES):
+            return None
+        return command[positions]
+
+    def _look_up(self, name: bytes) -> slice | None:
+        for server in self._servers:
+            try:
+                (reply,) = server.run_once(0, [(b"COMMAND", b"INFO", name)])
+            except Interrupted:
+                continue
+            if isinstance(reply, ErrorReply) or not reply or not reply[0]:
+                continue
+            flags, first, last, step = reply[0][2:6]
+            if b"module" in flags:  # it may change keys that it does not name
+                return None
+            if b"movablekeys" in flags:
+                return ALL_ARGUMENTS
+            return slice(first, last + 1 or None, step) if first else None
+        return None

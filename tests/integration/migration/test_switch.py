@@ -1,0 +1,224 @@
+"""The switch of `tenure import --follow` handles only the latest writes, and still finds every difference."""
+
+import collections
+import time
+
+import pytest
+from tests.integration.redis.cluster import wait_until
+
+from tenure.migration import comparison, early_ttls, following
+from tenure.migration.connection import Connection
+from tenure.migration.replay import Replay
+from tenure.migration.report import Report
+from tenure.migration.unfinished import CHECKPOINT
+
+from .data import assert_equal, fill
+from .servers import PROGRAMS, Client, Notes
+from .test_following import follow
+
+ABOUT_KEYS = (b"SCAN", b"DUMP", b"EXISTS", b"PEXPIRETIME", b"PEXPIREAT", b"RESTORE")
+
+
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch):
+    monkeypatch.setattr(following, "QUIET_S", 0.02)
+    monkeypatch.setattr(following, "POLL_S", 0.01)
+
+
+@pytest.fixture
+def sent(monkeypatch):
+    """Counts the commands about keys that the import sends to either side."""
+    counts, run = collections.Counter(), Connection.run
+
+    def counting(connection, commands):
+        counts.update(one[0] for one in commands if one[0] in ABOUT_KEYS and CHECKPOINT not in one)
+        return run(connection, commands)
+
+    monkeypatch.setattr(Connection, "run", counting)
+    return counts
+
+
+def follow_through(source, target, *steps, notes=None, **options):
+    """Follow, and switch after the steps. A step is repeated between the import's rounds while it returns False."""
+    left = list(steps)
+    give_up = time.monotonic() + 60
+
+    def switch_requested():
+        assert time.monotonic() < give_up
+        if left and left[0]() is not False:
+            del left[0]
+        return not left
+
+    options = {"replace": False, "check": True, "drop_field_ttls": False} | options
+    return following.follow(source.url, target.url, Notes() if notes is None else notes, switch_requested, **options)
+
+
+@pytest.mark.parametrize("way", ["exact", "repair", "no check"])
+def test_the_work_at_the_switch_does_not_grow_with_untouched_keys(start, member, sent, way):
+    source, counts = start("redis-server", "--rename-command", "APPEND", "ATTACH"), []
+
+    def write():
+        source("SET 1 changed EX 9000")
+        source("ATTACH 2 more" if way == "repair" else "DEL 2")
+        sent.clear()
+
+    for size in (10, 1200):
+        member("FLUSHALL")
+        pipe = source.pipeline(transaction=False)
+        for n in range(size):
+            pipe.set(n, n, ex=7200 if n % 2 else None)
+        pipe.execute()
+        report = follow(source, member, write, check=way != "no check")
+        counts.append(dict(sent))
+        assert report == Report(assert_equal(source, member))
+    assert counts[0] == counts[1]
+    assert 0 < sum(counts[1].values()) < 30
+
+
+def test_keys_that_have_rested_are_compared_before_the_switch(start, member, sent, monkeypatch):
+    monkeypatch.setattr(comparison, "REST_S", 0.01)
+    source = start()
+
+    def write():
+        source.mset(dict.fromkeys(range(700), 1))
+
+    report = follow_through(source, member, write, lambda: sent[b"DUMP"] >= 2 * 700, sent.clear)
+    assert (report, sent) == (Report(700), {})
+
+
+def test_a_large_key_that_keeps_changing_is_read_once_more(start, member, sent, monkeypatch):
+    monkeypatch.setattr(comparison, "REST_S", 0.0)
+    source = start()
+    source("RPUSH large", bytes(2 << 20))
+    rounds = [lambda: source("RPUSH large 1"), lambda: None, lambda: None] * 3
+    assert follow_through(source, member, *rounds) == Report(1)
+    assert sent[b"DUMP"] == 2 * 2
+
+
+def test_a_write_to_the_target_is_found_after_its_key_was_compared(start, cluster, member):
+    source = start()
+    fill(source, 10)
+    lines = ["SET new 1", "DEL bits:0", "PERSIST session:0", "LSET list:0 0 z", "EXPIRE set:0 9000", "PFADD hll:0 z"]
+    lines += ["XACK jobs workers 1-8", "XTRIM stream:0 MAXLEN 0", "HINCRBY hash:0 count 1"]
+
+    def meddle():
+        for line in lines:
+            member(line)
+        cluster.leader.set("string:0", b"from Python")
+        with Client(member.port, 3) as third, Client(member.port, 5) as fifth:
+            third("INCR elsewhere")
+            fifth("SET zset:0 1")
+
+    expected = [repr(line.split()[1].encode()) for line in lines]
+    expected += ["b'string:0'", "b'elsewhere' in database 3", "b'zset:0' in database 5"]
+    assert sorted(follow(source, member, meddle).different) == sorted(expected)
+
+
+def test_a_fault_of_the_first_copy_is_found_in_keys_that_nobody_touches(start, member):
+    source = start()
+    source("MSET same 1 changed 1 lost 1")
+
+    class Meddling(Notes):
+        def note(self, message):
+            if message.startswith("first copy"):
+                member.pipeline().set("changed", 2).delete("lost").set("extra", 1).execute()
+
+    assert sorted(follow(source, member, notes=Meddling()).different) == ["b'changed'", "b'extra'", "b'lost'"]
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_a_write_that_the_replay_loses_is_found_in_every_key_that_it_names(start, member, monkeypatch, program):
+    source = start(program)
+    if not source.knows("FCALL"):
+        pytest.skip("this server is older")
+    fill(source, 10)
+    monkeypatch.setattr(Replay, "_batch", lambda *_: [])
+    lines = {
+        "MSET first 1 second 2": ["first", "second"],
+        "RENAME hash:0 renamed": ["hash:0", "renamed"],
+        "ZUNIONSTORE union 1 zset:0": ["union"],
+        "SORT list:0 ALPHA STORE sorted": ["sorted"],
+        "BITOP NOT inverse bits:0": ["inverse"],
+        "XGROUP CREATE stream:0 readers 0": ["stream:0"],
+        "MOVE set:0 7": ["set:0"],
+    }
+    expected = [repr(key.encode()) for keys in lines.values() for key in keys] + ["b'set:0' in database 7"]
+    assert sorted(follow(source, member, lambda: list(map(source, lines))).different) == sorted(expected)
+
+
+@pytest.mark.parametrize("cause", ["flush", "swap", "broken watch", "unknown command"])
+def test_all_keys_are_compared_again_if_it_is_unknown_which_have_changed(start, member, cause):
+    source, notes = start("redis-server", "--rename-command", "FLUSHDB", "WIPE"), Notes()
+    source("MSET kept 1 moved 2")
+    source("MOVE moved 3")
+
+    def change():
+        with Client(member.port, 3) as target, Client(source.port, 3) as origin:
+            if cause == "broken watch":
+                assert member("CLIENT KILL TYPE pubsub") == 1
+            {
+                "flush": lambda: target("FLUSHDB"),
+                "swap": lambda: member("SWAPDB 3 4"),
+                "broken watch": lambda: target("INCR moved"),
+                "unknown command": lambda: origin("WIPE"),
+            }[cause]()
+
+    report = follow(source, member, change, notes)
+    assert any("all keys will be compared again" in note for note in notes)
+    if cause == "unknown command":
+        assert report == Report(assert_equal(source, member))
+    else:
+        assert "b'moved' in database 3" in report.different
+
+
+def test_the_new_sweep_runs_before_the_switch(start, member, sent, monkeypatch):
+    monkeypatch.setattr(comparison, "SWEEP_AGAIN_S", 0.01)
+    source, notes = start(), Notes()
+    source("SET kept 1")
+    steps = (lambda: source("SWAPDB 0 3"), lambda: "all keys are compared again" in notes, sent.clear)
+    assert follow_through(source, member, *steps, notes=notes) == Report(1)
+    assert sent[b"SCAN"] == 0
+
+
+def test_a_target_without_tracking_is_compared_at_the_switch(start):
+    source, target, notes = start(), start("redis-server", "--rename-command", "SUBSCRIBE", ""), Notes()
+    source("MSET same 1 changed 1")
+    source("EXPIRE same 7200")
+    assert follow(source, target, lambda: target("INCR changed"), notes).different == ["b'changed'"]
+    assert any("all keys are compared at the switch" in note for note in notes)
+    assert 0 < target("TTL same") <= 7200
+
+
+def test_a_write_to_a_writable_replica_is_found(start, member):
+    primary = start("redis-server", "--repl-ping-replica-period", "1")
+    replica = start("redis-server", "--replicaof", "127.0.0.1", str(primary.port), "--replica-read-only", "no")
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
+    assert follow(replica, member, lambda: replica("SET local 1")).different == ["b'local'"]
+
+
+def test_a_released_ttl_is_held_again_before_it_ends(start, member, monkeypatch):
+    source, notes, ahead_ms = start(), Notes(), [0]
+    monkeypatch.setattr(early_ttls, "now_ms", lambda: time.time_ns() // 10**6 + ahead_ms[0])
+    source("SET session 1 EX 7200")
+
+    def come_near():
+        assert member("TTL session") <= 7200
+        ahead_ms[0] = 7_100_000
+
+    report = follow_through(source, member, come_near, lambda: member("TTL session") > 10**9, notes=notes)
+    assert report == Report(assert_equal(source, member))
+    assert not any("copied again" in note for note in notes)
+
+
+@pytest.mark.parametrize("check", [True, False])
+def test_a_key_that_expires_in_the_target_while_the_import_stalls_is_copied_again(start, member, monkeypatch, check):
+    source, ahead_ms = start(), [0]
+    monkeypatch.setattr(early_ttls, "now_ms", lambda: time.time_ns() // 10**6 + ahead_ms[0])
+    source("SET session 1 EX 7200")
+
+    def stall():
+        source("EXPIRE session 90000")
+        ahead_ms[0] = 7_300_000
+        member("DEL session")  # as its TTL would
+
+    assert follow(source, member, stall, check=check) == Report(assert_equal(source, member))
