@@ -18,9 +18,11 @@ __all__: list[str] = []
 class Directory(click.Path):
     """A path that is interpreted as `tenure.open` does."""
 
-    def __init__(self, in_use: Callable[[Path], bool] | None = None, **options: Any) -> None:
+    def __init__(
+        self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
+    ) -> None:
         """See `directory_named` for `in_use`; None: the directory is a member's."""
-        super().__init__(**{"file_okay": False} | options)
+        super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:

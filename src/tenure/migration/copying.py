@@ -65,14 +65,18 @@ def copy_to_server(
             require_contents(origin, copier, progress)
         if takes_over := server.has_unfinished_import():
             take_over(server, replace=replace)
-        copier.write(origin.entries(progress, "copying"))
+        copied, compared = Census(), Census()
+        copier.write(copied.counting(origin.entries(progress, "copying")))
         copier.load_libraries(origin.libraries())
         if isinstance(origin, DumpFile) and origin.is_base_of_log:
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
         if takes_over:
             finish_takeover(origin, server, progress, copier.report)
         if check:
-            copier.compare(origin.entries(progress, "comparing"))
+            copier.compare(compared.counting(origin.entries(progress, "comparing")))
+            copier.compare_libraries(origin.libraries())
+            if (gone := copied.lasting - compared.lasting) > 0:
+                copier.report.different.append(f"at least {gone} keys that the source has lost during the copy")
         return copier.report
 
 
@@ -131,7 +135,7 @@ def copy_to_file(
     source: str, path: Path, progress: Progress, *, replace: bool, check: bool, allow_empty: bool = False
 ) -> Report:
     """Write the contents of the server at the URL `source` to a dump file."""
-    with connected(source) as server, new_file(path, replace=replace) as file:
+    with connected(source) as server, new_file(path, replace=replace) as file, without_restart(server):
         copier = Copier(server)
         report, written = copier.report, set()
         inspect_source(server, progress, report)
@@ -146,7 +150,10 @@ def copy_to_file(
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
         if check:
-            copier.compare(DumpFile(file, str(path), server.skew_ms).entries(progress, "comparing"))
+            dump = DumpFile(file, str(path), server.skew_ms)
+            copier.compare(dump.entries(progress, "comparing"))
+            changed = set(dump.libraries()).symmetric_difference(server.libraries())
+            report.different += sorted(set(map(library_label, changed)))
             for database, keys in server.keys(progress, "looking for new keys"):
                 missing = (label(database, key) for key in keys if (database, key) not in written)
                 report.different += (one for one in missing if one not in report.refused)
@@ -162,10 +169,22 @@ def connected(url: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
+def without_restart(source: Server) -> Iterator[None]:
+    """Fail if the source restarts during the block. It may have lost keys, and a SCAN across a restart skips some."""
+    before = source.run_id()
+    yield
+    if source.run_id() != before:
+        raise MigrationError(
+            f"{source.name} was restarted or replaced during the copy, so keys may be missing: "
+            "check that it has its data, and run the command again"
+        )
+
+
+@contextlib.contextmanager
 def open_source(source: str, target: Server, progress: Progress) -> Iterator[Server | DumpFile]:
     """The server at a URL, or a dump file that is intact."""
     if "://" in source:
-        with connected(source) as server:
+        with connected(source) as server, without_restart(server):
             note_omissions(server, progress)
             yield server
     elif Path(source).is_file():
@@ -204,6 +223,26 @@ def matches(expected: Entry, found: Entry | None) -> bool:
         return expiring(expected)
     same_expiry = abs((expected.expires_ms or 0) - (found.expires_ms or 0)) <= TTL_TOLERANCE_MS
     return same_expiry and same_value(expected.value, found.value)
+
+
+def library_label(code: bytes) -> str:
+    """How messages name a function library."""
+    return f"function library {code[:80].splitlines()[0]!r}"
+
+
+@dataclass(slots=True)
+class Census:
+    """Counts the keys without a TTL. A comparison that reads the source's keys cannot see that one is gone."""
+
+    lasting: int = 0
+
+    def counting(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """The same entries."""
+        for entry in entries:
+            value = entry.value
+            fields_expire = isinstance(value, Collection) and (value.has_field_ttls or not value.elements)
+            self.lasting += entry.expires_ms is None and not fields_expire
+            yield entry
 
 
 @dataclass(slots=True)
@@ -292,10 +331,15 @@ class Copier:
             for node in nodes:
                 (reply,) = self.target.connection(node=node).run([(b"FUNCTION", b"LOAD", *replace, code)])
                 if isinstance(reply, ErrorReply):
-                    self.report.refused[f"function library {code[:80].splitlines()[0]!r}"] = reply
+                    self.report.refused[library_label(code)] = reply
 
         for code in libraries:
             retrying(functools.partial(load, code))
+
+    def compare_libraries(self, libraries: list[bytes]) -> None:
+        """Report the libraries that the target lacks or has with other code, unless they are reported as refused."""
+        labels = map(library_label, set(libraries).difference(self.target.libraries()))
+        self.report.different += sorted(one for one in labels if one not in self.report.refused)
 
     def differing(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """The entries that the target lacks, or has with another value or TTL."""

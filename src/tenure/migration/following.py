@@ -114,6 +114,7 @@ class Follower:
         self._target.call(b"DEL", CHECKPOINT)
         report = self._copier.report
         report.copied = sum(self._target.key_counts().values())
+        assert self._replay is not None
         if report == Report() and not self._may_end_empty and not self._replay.client_writes:
             raise NothingFound(f"{self._source.name} has no keys, and no client has written to it: check the address")
         return report
@@ -263,6 +264,7 @@ class Follower:
             if attempt == 1:
                 self._progress.note("clients still write to the source; the switch waits until they have stopped")
             self._progress.begin("waiting for the writers to stop")
+            replay.judges_deletions, replay.fields_expire = True, self._source.may_expire_fields()
             writes, pings = replay.client_writes, replay.pings
             self._follow_for(QUIET_S, replica, replay)
             self._catch_up(replica, replay)
@@ -319,6 +321,7 @@ class Follower:
 
     def _compare(self, suspects: list[Address], replica: Replica, replay: Replay) -> None:
         self._copier.compare(self._entries(suspects, "comparing the keys that differed"))
+        self._copier.compare_libraries(self._source.libraries())
         surplus = self._surplus(suspects)
         self._catch_up(replica, replay)  # removes the keys that have expired in the source meanwhile
         for database, keys in surplus:

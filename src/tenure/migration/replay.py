@@ -11,20 +11,24 @@ import functools
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure.migration.connection import ErrorReply, Interrupted, retrying
-from tenure.migration.copying import FATAL
-from tenure.migration.held_ttls import holding
+from tenure.migration.copying import FATAL, TTL_TOLERANCE_MS
+from tenure.migration.held_ttls import holding, released
 from tenure.migration.large_values import command_bytes, first_error, oversized
+from tenure.migration.parts import by_database
 from tenure.migration.report import MigrationError
 from tenure.migration.rewrites import for_clients
+from tenure.migration.server import NO_TTL
 from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.values import now_ms
 
 if TYPE_CHECKING:
     from tenure.migration.connection import Command
+    from tenure.migration.parts import Address
     from tenure.migration.report import Progress
     from tenure.migration.server import Server
 
 NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
-EXPIRIES = frozenset({b"DEL", b"UNLINK", b"HDEL"})  # a source sends these even when no client writes
+DELETIONS = frozenset({b"DEL", b"UNLINK"})  # a source also sends these for each key that expires
 MAX_BATCH_BYTES = 16 << 20  # of several commands
 MAX_COMMAND_BYTES = 60 << 20  # tenure queues 64 MiB in a transaction, and closes the connection soon above that
 FRAMING_BYTES = 16  # of an argument, at most
@@ -70,6 +74,8 @@ class Replay:
         exact: whether every write is known to have succeeded in the target.
         skipped: why the target has refused a write, by the name of its command.
         client_writes: how many writes have arrived that cannot be expiries.
+        judges_deletions: whether the deletion of a key that was not about to expire counts, too. That costs a read.
+        fields_expire: whether HDEL may be an expiry.
         pings: how many PINGs have arrived. Only a primary sends them; a replica passes on those of its primary.
     """
 
@@ -78,6 +84,7 @@ class Replay:
         self.exact = exact
         self.skipped: dict[str, str] = {}
         self.client_writes = self.pings = 0
+        self.judges_deletions = self.fields_expire = False
         self._target = target
         self._progress = progress
         self._has_database = functools.cache(target.has_database)
@@ -100,6 +107,8 @@ class Replay:
 
     def _apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         reached, count = None, 0
+        deleted: set[Address] = set()
+        losing_fields: set[Address] = set()  # Valkey adds a DEL when the last field has expired
         for command, offset in commands:
             name = command[0].upper()
             if name == b"SELECT":
@@ -109,7 +118,12 @@ class Replay:
             elif name == b"PING":
                 self.pings += 1
             elif name not in NOT_WRITES:
-                self.client_writes += name not in EXPIRIES
+                if name in DELETIONS and len(command) == 2:
+                    deleted.add((self._database, command[1]))
+                elif name == b"HDEL" and self.fields_expire:
+                    losing_fields.add((self._database, command[1]))
+                else:
+                    self.client_writes += 1
                 if not self._has_database(self._database):
                     self._skip(b"SELECT", f"there is no database {self._database}")
                 elif error := oversized(self._target, [command]):
@@ -121,9 +135,19 @@ class Replay:
                     self._writes.append(Write(holding(for_clients(command), self._skew_ms), position))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
+        if self.judges_deletions:
+            self.client_writes += self._count_lasting(deleted - losing_fields)
         if reached is not None:
             self._store(self._writes[:count], reached)
             del self._writes[:count]
+
+    def _count_lasting(self, addresses: set[Address]) -> int:
+        """How many of these keys exist in the target, and are not about to expire."""
+        count, soon_ms = 0, self._target.date_ms(now_ms()) + TTL_TOLERANCE_MS
+        for database, keys in by_database(one for one in addresses if self._has_database(one[0])):
+            dates = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
+            count += sum(date == NO_TTL or released(date) > soon_ms for date in dates)
+        return count
 
     def _store(self, writes: list[Write], reached: Checkpoint) -> None:
         """Commit writes in as many transactions as the target needs. One that is too large costs no other write."""

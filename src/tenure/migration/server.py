@@ -161,6 +161,16 @@ class Server:
         address = f"{info.get('master_host')}:{info.get('master_port')}"
         return PrimaryLink(address, info["master_link_status"] == "up", info.get("slave_repl_offset"))
 
+    def may_expire_fields(self) -> bool:
+        """Whether fields of hashes have expired here. A replica does not count those that its primary deletes."""
+        stats = self.info(b"stats")
+        count = stats.get("expired_subkeys") or stats.get("expired_fields")  # of Redis, of Valkey
+        return count is not None and (count != "0" or self.primary_link() is not None)
+
+    def run_id(self) -> str | None:
+        """What changes when the server restarts. None for tenure, whose restarts lose neither keys nor cursors."""
+        return None if self.is_tenure else self.info(b"server").get("run_id")
+
     def has_unfinished_import(self) -> bool:
         """Whether `tenure import --follow` has begun to fill this server, and has not switched over."""
         # No redirection is followed: a Redis Cluster is never such a target, and its other nodes may be out of reach.

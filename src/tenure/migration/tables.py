@@ -56,11 +56,11 @@ class Endpoint:
 
     def call(self, operation: str, expected: Sequence[str] = (), **request: Any) -> Any:
         """The answer to a request. An error with an `expected` code is returned, too: it has the field "Error"."""
-        give_up = time.monotonic() + THROTTLED_S
-        for _ in with_pauses():
+        give_up, pauses = time.monotonic() + THROTTLED_S, with_pauses()
+        while True:
+            next(pauses)
             try:
                 answer = getattr(self._client, operation)(**request)
-                break
             except BotoCoreError as error:
                 raise MigrationError(f"{self.url}: {error}") from error
             except ClientError as error:
@@ -69,9 +69,10 @@ class Endpoint:
                 if code not in (*THROTTLES, TOO_MANY_AT_ONCE):
                     raise MigrationError(f"{self.url}: {error}") from error
                 self._note_throttling(error, give_up)
-        if operation in ANSWERS and ANSWERS[operation] not in answer:
-            raise MigrationError(f"{self.url} does not answer as DynamoDB does: check the address and its port")
-        return answer
+            else:
+                if operation in ANSWERS and ANSWERS[operation] not in answer:
+                    raise MigrationError(f"{self.url} does not answer as DynamoDB does: check the address and its port")
+                return answer
 
     def _note_throttling(self, error: ClientError, give_up: float) -> None:
         if time.monotonic() > give_up:

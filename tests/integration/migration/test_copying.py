@@ -2,7 +2,9 @@
 
 import gzip
 import io
+import os
 import random
+import signal
 import subprocess
 
 import pytest
@@ -96,6 +98,51 @@ def test_the_comparison_finds_what_changed_during_the_copy(start, member, to_fil
     else:
         report = copy(source.url, member, Meddling())
     assert sorted(report.different) == sorted(repr(line.split()[1].encode()) for line in changes)
+
+
+class At(Notes):
+    """Calls `step` when an activity begins."""
+
+    def __init__(self, activity, step):
+        self.wanted, self.step = activity, step
+
+    def begin(self, activity, total=None):
+        if activity == self.wanted:
+            self.step()
+
+
+@pytest.mark.parametrize("to_file", [False, True])
+def test_a_source_that_restarts_empty_during_the_copy_is_no_success(start, member, to_file, tmp_path):
+    source = start()
+    source("MSET a 1 b 2")
+    process = source.info("server")["process_id"]
+
+    def restart():
+        os.kill(process, signal.SIGKILL)
+        os.waitid(os.P_PID, process, os.WEXITED | os.WNOWAIT)
+        start("redis-server", "--port", str(source.port))
+
+    run, target = (copying.copy_to_file, tmp_path / "out.rdb") if to_file else (copying.copy_to_server, member.url)
+    with pytest.raises(MigrationError, match="was restarted or replaced during the copy"):
+        run(source.url, target, At("copying", restart), replace=False, check=True)
+    assert not (tmp_path / "out.rdb").exists()
+
+
+def test_keys_that_leave_the_source_during_the_copy_are_reported(start, member):
+    source = start()
+    source("MSET a 1 b 2 c 3")
+    (reported,) = copy(source.url, member, At("comparing", lambda: source("DEL a b"))).different
+    assert reported.startswith("at least 2 keys")
+
+
+@pytest.mark.parametrize("to_file", [False, True])
+def test_function_libraries_are_compared(start, member, to_file, tmp_path):
+    source = start()
+    source("FUNCTION LOAD", LIBRARY)
+    progress = At("comparing", lambda: source("FUNCTION LOAD REPLACE", LIBRARY.replace("return 1", "return 2")))
+    run, target = (copying.copy_to_file, tmp_path / "out.rdb") if to_file else (copying.copy_to_server, member.url)
+    report = run(source.url, target, progress, replace=False, check=True)
+    assert report.different == ["function library b'#!lua name=one'"]
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

@@ -1,6 +1,7 @@
 """The switch of `tenure import --follow` handles only the latest writes, and still finds every difference."""
 
 import collections
+import functools
 import time
 
 import pytest
@@ -12,8 +13,8 @@ from tenure.migration.replay import Replay
 from tenure.migration.report import Report
 from tenure.migration.unfinished import CHECKPOINT
 
-from .data import assert_equal, fill
-from .servers import PROGRAMS, Client, Notes
+from .data import LIBRARY, assert_equal, fill
+from .servers import OTHER_PROGRAMS, PROGRAMS, Client, Notes
 from .test_following import follow
 
 ABOUT_KEYS = (b"SCAN", b"DUMP", b"EXISTS", b"PEXPIRETIME", b"PEXPIREAT", b"RESTORE")
@@ -222,3 +223,59 @@ def test_a_key_that_expires_in_the_target_while_the_import_stalls_is_copied_agai
         member("DEL session")  # as its TTL would
 
     assert follow(source, member, stall, check=check) == Report(assert_equal(source, member))
+
+
+def test_a_library_that_differs_at_the_switch_is_reported(start, member):
+    source = start()
+    source("FUNCTION LOAD", LIBRARY)
+    assert follow(source, member, lambda: member("FUNCTION FLUSH")).different == ["function library b'#!lua name=one'"]
+
+
+class DuringQuiet(Notes):
+    """Runs one of `steps` in each of the switch's waits for silence."""
+
+    def __init__(self, *steps):
+        self.steps = list(steps)
+
+    def begin(self, activity, total=None):
+        if activity == "waiting for the writers to stop" and self.steps:
+            self.steps.pop(0)()
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+def test_a_client_that_only_deletes_is_waited_for(start, member, program):
+    source = start(program)
+    if not source.knows("FCALL"):
+        pytest.skip("this server is older")
+    source.pipeline().mset(dict.fromkeys("abcde", 1)).expire("b", 60).expire("c", 7200).execute()
+    source("HSET hash f 1 g 2")
+    lines = ["DEL a", "UNLINK b", "GETDEL c", "HDEL hash f", "DEL d e"]
+    notes = DuringQuiet(*(functools.partial(source, line) for line in lines), lambda: None)
+    assert follow(source, member, notes=notes) == Report(1)
+    assert notes.steps == []
+
+
+def test_keys_that_expire_do_not_hold_up_the_switch(start, member):
+    source = start()
+    source("SET lasting 1")
+
+    def write():
+        source("SET brief 1 PX 300")
+
+    notes = DuringQuiet(lambda: wait_until(lambda: not source("EXISTS brief")))
+    assert follow(source, member, write, notes) == Report(1)
+    assert not any("clients still write" in note for note in notes)
+
+
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+def test_fields_that_expire_do_not_hold_up_the_switch(start, member, program):
+    source = start(program)
+    if not source.knows("HPEXPIRE"):
+        pytest.skip("this server is older")
+    for key, ttl_ms in (("first", 1), ("second", 1500)):
+        source("HSET", key, "f", 1)
+        source("HPEXPIRE", key, ttl_ms, "FIELDS", 1, "f")
+    wait_until(lambda: source("DBSIZE") == 1)
+    notes = DuringQuiet(lambda: wait_until(lambda: source("DBSIZE") == 0))
+    assert follow(source, member, notes=notes, drop_field_ttls=True, allow_empty=True) == Report()
+    assert not any("clients still write" in note for note in notes)
