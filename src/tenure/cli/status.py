@@ -33,7 +33,7 @@ AT_A_TIME = 16
 PAUSE_S = 0.1
 WIDE = 120
 UNKNOWN_ID = 1 << 62  # sorts last
-UNASKED = "member {member_id} was not asked, so it may be behind: add its admin address to the command"
+UNASKED = "member {member_id} was not asked, so it may hang or be behind: add its admin address to the command"
 
 
 @click.command("status")
