@@ -16,13 +16,14 @@ from typing import TYPE_CHECKING
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration import held_ttls
-from tenure.migration.connection import PAUSE_S, ErrorReply, display_name, retrying
+from tenure.migration.connection import PAUSE_S, ErrorReply, retrying
 from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
 from tenure.migration.large_values import oversized, write_in_parts
+from tenure.migration.other_formats import LOAD_THE_LOG, why_no_file
 from tenure.migration.parts import PART_BYTES, in_parts
-from tenure.migration.report import MigrationError, Report
+from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT, COPYING, FINISH_IT, UNFINISHED
 from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 TTL_TOLERANCE_MS = 2000
 FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
-AOF_BASE = "this is only the base of an append-only log; load the whole log into a Redis, and import from there"
+AOF_BASE = f"this is only the base of an append-only log; {LOAD_THE_LOG}"
 REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
 MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
@@ -44,7 +45,14 @@ FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every furthe
 
 
 def copy_to_server(
-    source: str, target: str, progress: Progress, *, replace: bool, check: bool, drop_field_ttls: bool = False
+    source: str,
+    target: str,
+    progress: Progress,
+    *,
+    replace: bool,
+    check: bool,
+    drop_field_ttls: bool = False,
+    allow_empty: bool = False,
 ) -> Report:
     """Copy from the URL or the file `source` to the URL `target`."""
     with connected(target) as server, open_source(source, server, progress) as origin:
@@ -53,16 +61,22 @@ def copy_to_server(
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
         if isinstance(origin, Server):
             inspect_source(origin, progress, copier.report)
+        if not allow_empty:
+            require_contents(origin, copier, progress)
         if takes_over := server.has_unfinished_import():
             take_over(server, replace=replace)
-        copier.write(origin.entries(progress, "copying"))
+        copied, compared = Census(), Census()
+        copier.write(copied.counting(origin.entries(progress, "copying")))
         copier.load_libraries(origin.libraries())
-        if isinstance(origin, DumpFile) and origin.metadata.get(b"aof-base") == b"1":
+        if isinstance(origin, DumpFile) and origin.is_base_of_log:
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
         if takes_over:
             finish_takeover(origin, server, progress, copier.report)
         if check:
-            copier.compare(origin.entries(progress, "comparing"))
+            copier.compare(compared.counting(origin.entries(progress, "comparing")))
+            copier.compare_libraries(origin.libraries())
+            if (gone := copied.lasting - compared.lasting) > 0:
+                copier.report.different.append(f"at least {gone} keys that the source has lost during the copy")
         return copier.report
 
 
@@ -82,6 +96,18 @@ def inspect_source(source: Server, progress: Progress, report: Report) -> None:
     if link and (link == first or not link.is_up):
         reason = f"{source.name} is a replica that does not hear from its primary {link.address}; {MEND_LINK}"
         report.refused["the primary's latest writes"] = reason
+
+
+def require_contents(source: Server | DumpFile, copier: Copier, progress: Progress) -> None:
+    """Raise `NothingFound` if there is nothing to copy and nothing to report."""
+    if any(copier.supported(source.entries(progress, "looking for keys"))) or copier.report.refused:
+        return
+    if source.libraries():
+        return
+    if isinstance(source, Server):
+        raise NothingFound(f"{source.name} has no keys: check the address, and whether the server has lost its data")
+    if not source.is_base_of_log:
+        raise NothingFound(f"{source.name} has no keys, or only expired ones: check that it is the latest dump")
 
 
 def take_over(target: Server, *, replace: bool) -> None:
@@ -105,12 +131,16 @@ def finish_takeover(source: Server | DumpFile, target: Server, progress: Progres
     target.call(b"DEL", CHECKPOINT)
 
 
-def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, check: bool) -> Report:
+def copy_to_file(
+    source: str, path: Path, progress: Progress, *, replace: bool, check: bool, allow_empty: bool = False
+) -> Report:
     """Write the contents of the server at the URL `source` to a dump file."""
-    with connected(source) as server, new_file(path, replace=replace) as file:
+    with connected(source) as server, new_file(path, replace=replace) as file, without_restart(server):
         copier = Copier(server)
         report, written = copier.report, set()
         inspect_source(server, progress, report)
+        if not allow_empty:
+            require_contents(server, copier, progress)
 
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
@@ -120,7 +150,10 @@ def copy_to_file(source: str, path: Path, progress: Progress, *, replace: bool, 
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
         if check:
-            copier.compare(DumpFile(file, str(path), server.skew_ms).entries(progress, "comparing"))
+            dump = DumpFile(file, str(path), server.skew_ms)
+            copier.compare(dump.entries(progress, "comparing"))
+            changed = set(dump.libraries()).symmetric_difference(server.libraries())
+            report.different += sorted(set(map(library_label, changed)))
             for database, keys in server.keys(progress, "looking for new keys"):
                 missing = (label(database, key) for key in keys if (database, key) not in written)
                 report.different += (one for one in missing if one not in report.refused)
@@ -136,10 +169,22 @@ def connected(url: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
+def without_restart(source: Server) -> Iterator[None]:
+    """Fail if the source restarts during the block. It may have lost keys, and a SCAN across a restart skips some."""
+    before = source.run_id()
+    yield
+    if source.run_id() != before:
+        raise MigrationError(
+            f"{source.name} was restarted or replaced during the copy, so keys may be missing: "
+            "check that it has its data, and run the command again"
+        )
+
+
+@contextlib.contextmanager
 def open_source(source: str, target: Server, progress: Progress) -> Iterator[Server | DumpFile]:
     """The server at a URL, or a dump file that is intact."""
     if "://" in source:
-        with connected(source) as server:
+        with connected(source) as server, without_restart(server):
             note_omissions(server, progress)
             yield server
     elif Path(source).is_file():
@@ -148,7 +193,7 @@ def open_source(source: str, target: Server, progress: Progress) -> Iterator[Ser
             dump.verify(progress)
             yield dump
     else:
-        raise MigrationError(f"{display_name(source)} is neither a file nor an address like redis://127.0.0.1:6379")
+        raise MigrationError(why_no_file(Path(source), source))
 
 
 def note_omissions(source: Server, progress: Progress) -> None:
@@ -178,6 +223,26 @@ def matches(expected: Entry, found: Entry | None) -> bool:
         return expiring(expected)
     same_expiry = abs((expected.expires_ms or 0) - (found.expires_ms or 0)) <= TTL_TOLERANCE_MS
     return same_expiry and same_value(expected.value, found.value)
+
+
+def library_label(code: bytes) -> str:
+    """How messages name a function library."""
+    return f"function library {code[:80].splitlines()[0]!r}"
+
+
+@dataclass(slots=True)
+class Census:
+    """Counts the keys without a TTL. A comparison that reads the source's keys cannot see that one is gone."""
+
+    lasting: int = 0
+
+    def counting(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """The same entries."""
+        for entry in entries:
+            value = entry.value
+            fields_expire = isinstance(value, Collection) and (value.has_field_ttls or not value.elements)
+            self.lasting += entry.expires_ms is None and not fields_expire
+            yield entry
 
 
 @dataclass(slots=True)
@@ -266,10 +331,15 @@ class Copier:
             for node in nodes:
                 (reply,) = self.target.connection(node=node).run([(b"FUNCTION", b"LOAD", *replace, code)])
                 if isinstance(reply, ErrorReply):
-                    self.report.refused[f"function library {code[:80].splitlines()[0]!r}"] = reply
+                    self.report.refused[library_label(code)] = reply
 
         for code in libraries:
             retrying(functools.partial(load, code))
+
+    def compare_libraries(self, libraries: list[bytes]) -> None:
+        """Report the libraries that the target lacks or has with other code, unless they are reported as refused."""
+        labels = map(library_label, set(libraries).difference(self.target.libraries()))
+        self.report.different += sorted(one for one in labels if one not in self.report.refused)
 
     def differing(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """The entries that the target lacks, or has with another value or TTL."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import functools
+import itertools
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -160,6 +161,16 @@ class Server:
         address = f"{info.get('master_host')}:{info.get('master_port')}"
         return PrimaryLink(address, info["master_link_status"] == "up", info.get("slave_repl_offset"))
 
+    def may_expire_fields(self) -> bool:
+        """Whether fields of hashes have expired here. A replica does not count those that its primary deletes."""
+        stats = self.info(b"stats")
+        count = stats.get("expired_subkeys") or stats.get("expired_fields")  # of Redis, of Valkey
+        return count is not None and (count != "0" or self.primary_link() is not None)
+
+    def run_id(self) -> str | None:
+        """What changes when the server restarts. None for tenure, whose restarts lose neither keys nor cursors."""
+        return None if self.is_tenure else self.info(b"server").get("run_id")
+
     def has_unfinished_import(self) -> bool:
         """Whether `tenure import --follow` has begun to fill this server, and has not switched over."""
         # No redirection is followed: a Redis Cluster is never such a target, and its other nodes may be out of reach.
@@ -191,6 +202,12 @@ class Server:
                 yield database, keys
                 progress.advance(len(keys))
 
+    def existing(self, database: int, keys: list[bytes]) -> set[bytes]:
+        """Those of the keys that exist."""
+        if not self.has_database(database):
+            return set()
+        return set(itertools.compress(keys, self.require(database, [(b"EXISTS", key) for key in keys])))
+
     def entries(self, progress: Progress, activity: str) -> Iterator[Entry]:
         """Every key with its value. Each is read at a moment of its own."""
         for database, keys in self.keys(progress, activity):
@@ -220,6 +237,10 @@ class Server:
     def release_ttls(self, progress: Progress) -> None:
         """Give every key whose TTL is held its true expiry."""
         for database, keys in self.keys(progress, "starting the TTLs"):
-            stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
-            dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
-            self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])
+            self.release_ttls_of(database, keys)
+
+    def release_ttls_of(self, database: int, keys: list[bytes]) -> None:
+        """The same for these keys."""
+        stored = self.require(database, [(b"PEXPIRETIME", key) for key in keys])
+        dates = zip(keys, stored, map(held_ttls.released, stored), strict=True)
+        self.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, old, new in dates if new != old])
