@@ -2,6 +2,9 @@
 
 from libc.stdint cimport uint32_t
 
+cdef enum:
+    MAX_WILD_BYTES = 4096
+
 
 cdef bint class_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
     """`at` is after the opening bracket on entry, and after the class on return.
@@ -73,3 +76,9 @@ cdef Key pattern_prefix(Key pattern) noexcept nogil:
         i += 1
     pattern.size = i
     return pattern
+
+
+cdef const char* pattern_refusal(Key pattern) noexcept nogil:
+    if pattern.size <= MAX_WILD_BYTES or pattern.size - pattern_prefix(pattern).size <= MAX_WILD_BYTES:
+        return NULL
+    return b"ERR a pattern has at most 4096 bytes from its first special character on: use a shorter one"

@@ -15,8 +15,14 @@ cdef extern from *:
     uint64_t next_random() noexcept nogil
 
 
+cdef extern from "<algorithm>" namespace "std" nogil:
+    void sort(uint64_t* begin, uint64_t* end) noexcept
+    uint64_t* unique(uint64_t* begin, uint64_t* end) noexcept
+
+
 cdef enum:
     FEW = 256
+    SPARSE = 32                 # candidates for each result, from which on a pass over all of them costs more than sorting
 
 
 cdef uint64_t random_below(uint64_t bound) noexcept nogil:
@@ -41,6 +47,16 @@ cdef void choose_few(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept no
         top += 1
 
 
+cdef void choose_sparse(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
+    """Draws again in place of the repeated ones, which are rare."""
+    cdef uint64_t taken = 0, i
+    while taken < wanted:
+        for i in range(taken, wanted):
+            ranks[i] = random_below(all)
+        sort(ranks, ranks + wanted)
+        taken = <uint64_t>(unique(ranks, ranks + wanted) - ranks)
+
+
 cdef void choose_many(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
     """Selection sampling (Knuth, TAOCP 2, 3.4.2 S): one pass over all candidates."""
     cdef uint64_t taken = 0, i = 0
@@ -58,10 +74,12 @@ cdef uint64_t* sample_ranks(uint64_t all, uint64_t count) noexcept nogil:
         return NULL
     if wanted <= FEW:
         choose_few(ranks, all, wanted)
+    elif wanted < all // SPARSE:
+        choose_sparse(ranks, all, wanted)
     else:
         choose_many(ranks, all, wanted)
     i = wanted
-    while i > 1:                # shuffle, since neither method gives a random order
+    while i > 1:                # shuffle, since no method gives a random order
         at = random_below(i)
         i -= 1
         kept = ranks[i]

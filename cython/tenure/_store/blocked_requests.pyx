@@ -1,12 +1,28 @@
 """Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes."""
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy
 
 
 cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
+
+ctypedef bint (*Order)(WaitedKey a, WaitedKey b) noexcept nogil
+
+cdef extern from "<algorithm>" namespace "std" nogil:
+    void sort(WaitedKey* begin, WaitedKey* end, Order before) noexcept
+    void inplace_merge(WaitedKey* begin, WaitedKey* middle, WaitedKey* end, Order before) noexcept
+
+cdef enum:
+    FEW_KEYS = 32               # of one waiter are inserted and removed one by one, which moves the table each time
+    RECENT_SIGNALS = 32         # are searched for an equal one; a repeated signal only costs a retry
+
+cdef uint64_t DONE = UINT64_MAX     # as `named` of a signal: it has no more waiters. Such signals come first.
+
+
+cdef bint precedes(WaitedKey a, WaitedKey b) noexcept nogil:
+    return a.digest < b.digest or (a.digest == b.digest and a.ticket < b.ticket)
 
 
 cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
@@ -68,6 +84,7 @@ cdef bint blocked_add(
         uint32_t count, Key note) noexcept nogil:
     cdef Waiter* waiter
     cdef WaitedKey one
+    cdef size_t earlier = w.keys.size
     cdef uint32_t i
     if not w.keys.reserve(w.keys.size + count) or not w.waiters.reserve(w.waiters.size + 1):
         return False
@@ -82,7 +99,10 @@ cdef bint blocked_add(
     for i in range(count):
         one.digest = digest_bytes(keys[i].bytes, keys[i].size, database)
         one.which = i
-        w.keys.insert(place_of_key(w, one.digest, ticket), one)
+        w.keys.insert(place_of_key(w, one.digest, ticket) if count <= FEW_KEYS else w.keys.size, one)
+    if count > FEW_KEYS:
+        sort(w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
+        inplace_merge(w.keys.data, w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
     w.waiters.insert(place_of_ticket(w, ticket), waiter)
     w.earliest_ms = min(w.earliest_ms, until_ms) if w.waiters.size > 1 else until_ms
     w.even_gone += even_gone
@@ -104,9 +124,7 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
     return True
 
 
-cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
-    """Remove a waiter from the table."""
-    cdef Waiter* waiter = w.waiters.data[at]
+cdef void remove_keys_singly(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
     cdef uint64_t digest
     cdef uint32_t i
     for i in range(waiter.count):
@@ -114,6 +132,24 @@ cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
         w.keys.remove(place_of_key(w, digest, waiter.ticket))
     if waiter.id:
         w.keys.remove(place_of_key(w, waiter.id, waiter.ticket))
+
+
+cdef void remove_keys_in_one_pass(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
+    cdef size_t kept = 0, i
+    for i in range(w.keys.size):
+        if w.keys.data[i].waiter != waiter:
+            w.keys.data[kept] = w.keys.data[i]
+            kept += 1
+    w.keys.size = kept
+
+
+cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
+    """Remove a waiter from the table."""
+    cdef Waiter* waiter = w.waiters.data[at]
+    if waiter.count <= FEW_KEYS:
+        remove_keys_singly(w, waiter)
+    else:
+        remove_keys_in_one_pass(w, waiter)
     w.waiters.remove(at)
     w.even_gone -= waiter.even_gone
     return waiter
@@ -150,13 +186,25 @@ cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- signals
 
+cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
+    """The first that is not DONE. There is one unless the array is empty."""
+    cdef size_t low = 0, high = w.signals.size - 1, middle
+    while low < high:
+        middle = (low + high) // 2
+        if w.signals.data[middle].named == DONE:
+            low = middle + 1
+        else:
+            high = middle
+    return &w.signals.data[low]
+
+
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
     cdef Signal fresh
     cdef size_t i = place_of_key(w, digest, 0)
     if i == w.keys.size or w.keys.data[i].digest != digest:
         return
-    for i in range(w.signals.size):
-        if w.signals.data[i].digest == digest:
+    for i in range(w.signals.size - min(w.signals.size, <size_t>RECENT_SIGNALS), w.signals.size):
+        if w.signals.data[i].digest == digest and w.signals.data[i].named != DONE:
             w.signals.data[i].named = 0
             return
     fresh.digest = digest
@@ -179,11 +227,11 @@ cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil:
     cdef Signal* first
     cdef size_t at
     while w.signals.size:
-        first = &w.signals.data[0]
+        first = first_signal(w)
         at = place_of_key(w, first.digest, first.named + 1)
         if at < w.keys.size and w.keys.data[at].digest == first.digest:
             return &w.keys.data[at]
-        w.signals.remove(0)
+        blocked_drop(w)
     return NULL
 
 
@@ -195,16 +243,18 @@ cdef uint64_t name(BlockedRequests* w, size_t at, bint over) noexcept nogil:
 
 
 cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    w.signals.data[0].named = key.ticket
+    first_signal(w).named = key.ticket
     return name(w, place_of_ticket(w, key.ticket), False)
 
 
 cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    w.signals.data[0].named = key.ticket
+    first_signal(w).named = key.ticket
 
 
 cdef void blocked_drop(BlockedRequests* w) noexcept nogil:
-    w.signals.remove(0)
+    first_signal(w).named = DONE
+    if w.signals.data[w.signals.size - 1].named == DONE:
+        w.signals.clear()
 
 
 cdef uint64_t blocked_name_late(BlockedRequests* w, int64_t now_ms) noexcept nogil:

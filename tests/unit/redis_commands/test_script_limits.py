@@ -64,6 +64,21 @@ def test_whatever_a_script_does_it_ends_at_the_limit_and_nothing_of_it_stays(
     assert redis.call(b"EVAL", b"return 5", b"0") == b":5\r\n"
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"while true do redis.call('bitcount', 'large') end",
+        b"local large = ('x'):rep(8e6) while true do redis.sha1hex(large) end",
+        b"local large = ('x'):rep(3e7) while true do large:upper() end",
+    ],
+)
+def test_a_script_of_few_but_slow_calls_ends_at_the_limit(redis: RedisByHand, short_limit: None, body: bytes):
+    redis.call(b"SETRANGE", b"large", b"30000000", b"x")
+    before = time.thread_time()
+    assert redis.call(b"EVAL", body, b"0") == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
+    took_less(time.thread_time() - before, 3)
+
+
 def test_a_script_that_is_given_up_leaves_nothing(redis: RedisByHand):
     redis.call(b"SET", b"a", b"before")
     reply = redis.call(b"EVAL", ENDLESS, b"0", most_pauses=3)

@@ -1,7 +1,7 @@
 """BITFIELD: integers of any width at any bit of a string, read, set and added to."""
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
-from libc.string cimport memset
+from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
@@ -19,6 +19,9 @@ from tenure._store.node cimport Item, Key
 cdef extern from *:
     ctypedef long long Wide "__int128"      # wide enough for every sum
 
+
+cdef enum:
+    FEW_WRITES = 64             # each copies the whole string, but only its own bytes go to the log
 
 cdef enum Action:
     GET, SET, INCREMENT
@@ -132,19 +135,23 @@ cdef Wide as_number(uint64_t bits, const Field* f) noexcept nogil:
     return <Wide>(bits << unused >> unused)
 
 
+cdef void put_bits(uint8_t* bytes, uint64_t offset, uint32_t width, uint64_t bits) noexcept nogil:
+    cdef uint64_t at
+    cdef uint32_t i, shift
+    for i in range(width):
+        at = offset + width - 1 - i
+        shift = <uint32_t>(7 - at % 8)
+        bytes[at // 8] = <uint8_t>((bytes[at // 8] & ~(1 << shift)) | (bits >> i & 1) << shift)
+
+
 cdef bint write_field(Call* c, const Field* f, uint64_t bits) noexcept nogil:
     """The string must be long enough."""
     cdef bint refused
     cdef Key value = string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), piece
-    cdef uint64_t first = f.offset // 8, last = (f.offset + f.width - 1) // 8, at
+    cdef uint64_t first = f.offset // 8, last = (f.offset + f.width - 1) // 8
     cdef uint8_t bytes[9]
-    cdef uint32_t i, shift
-    for i in range(<uint32_t>(last - first + 1)):
-        bytes[i] = <uint8_t>value.bytes[first + i]
-    for i in range(f.width):
-        at = f.offset + f.width - 1 - i
-        shift = <uint32_t>(7 - at % 8)
-        bytes[at // 8 - first] = <uint8_t>((bytes[at // 8 - first] & ~(1 << shift)) | (bits >> i & 1) << shift)
+    memcpy(bytes, value.bytes + first, last - first + 1)
+    put_bits(bytes, f.offset % 8, f.width, bits)
     piece.bytes = <const char*>bytes
     piece.size = <uint32_t>(last - first + 1)
     return changed(c, splice_string(&c.store.head, c.database, c.arguments[1], first, piece.size, piece))
@@ -164,20 +171,54 @@ cdef bint fit(const Field* f, Wide* number) noexcept nogil:
     return f.overflow != FAIL
 
 
-cdef bint run_field(Call* c, const Field* f) noexcept nogil:
-    cdef Wide old = read_field(string_of(c, peek_key(c, c.arguments[1])), f), fresh
+cdef bint answer_field(Call* c, Key value, const Field* f, uint64_t* bits) noexcept nogil:
+    """True: the field changes to `bits`."""
+    cdef Wide old = read_field(value, f), fresh
     if f.action == GET:
         say_integer(c, <int64_t>old)
-        return True
+        return False
     if f.action == INCREMENT:
         fresh = old + f.number
     else:
         fresh = <Wide>f.number if f.is_signed else <Wide><uint64_t>f.number
     if not fit(f, &fresh):
         say_nil(c)
-        return True
+        return False
     say_integer(c, <int64_t>(fresh if f.action == INCREMENT else old))
-    return fresh == old or write_field(c, f, <uint64_t>fresh)
+    bits[0] = <uint64_t>fresh
+    return fresh != old
+
+
+cdef void run_in_place(Call* c, const Vec[Field]* fields) noexcept nogil:
+    cdef uint64_t bits = 0, i
+    for i in range(fields.size):
+        if answer_field(c, string_of(c, peek_key(c, c.arguments[1])), &fields.data[i], &bits) and not write_field(
+                c, &fields.data[i], bits):
+            return
+
+
+cdef void run_on_copy(Call* c, const Vec[Field]* fields) noexcept nogil:
+    """Change a copy of the string, and write the changed range back at once."""
+    cdef Key value = string_of(c, peek_key(c, c.arguments[1]))
+    cdef uint64_t first = UINT64_MAX, end = 0, bits = 0, i
+    cdef const Field* f
+    cdef Vec[char] copy
+    memset(&copy, 0, sizeof(copy))
+    if not changed(c, copy.reserve(<size_t>value.size + 1)):
+        return
+    memcpy(copy.data, value.bytes, value.size)
+    value.bytes = copy.data
+    for i in range(fields.size):
+        f = &fields.data[i]
+        if answer_field(c, value, f, &bits):
+            put_bits(<uint8_t*>copy.data, f.offset, f.width, bits)
+            first = min(first, f.offset // 8)
+            end = max(end, (f.offset + f.width + 7) // 8)
+    if first < end:
+        value.bytes += first
+        value.size = <uint32_t>(end - first)
+        changed(c, splice_string(&c.store.head, c.database, c.arguments[1], first, value.size, value))
+    copy.release()
 
 
 cdef bint make_room(Call* c, const Vec[Field]* fields, const Item* item) noexcept nogil:
@@ -195,16 +236,16 @@ cdef bint make_room(Call* c, const Vec[Field]* fields, const Item* item) noexcep
 
 
 cdef void run(Call* c, bint only_reads) noexcept nogil:
-    cdef bint refused, writes = False
+    cdef bint refused
     cdef Vec[Field] fields
     cdef Item* item
-    cdef uint64_t i
+    cdef uint64_t writes = 0, i
     memset(&fields, 0, sizeof(fields))
     if not take_fields(c, &fields):
         fields.release()
         return
     for i in range(fields.size):
-        writes = writes or fields.data[i].action != GET
+        writes += fields.data[i].action != GET
     if only_reads and writes:
         say_error(c, b"ERR BITFIELD_RO only supports the GET subcommand")
         fields.release()
@@ -215,9 +256,10 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if not refused and make_room(c, &fields, item):
         say_array(c, fields.size)
-        for i in range(fields.size):
-            if not run_field(c, &fields.data[i]):
-                break
+        if writes > FEW_WRITES:
+            run_on_copy(c, &fields)
+        else:
+            run_in_place(c, &fields)
     fields.release()
 
 

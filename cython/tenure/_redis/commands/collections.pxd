@@ -1,10 +1,12 @@
 """What the commands of several collection types do in the same way."""
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport Call
 from tenure._store.elements cimport Type
 
+# Whether a reply can have that many elements, if they are empty. False: the reply says that it cannot.
+cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil
 # HLEN, SCARD, ZCARD.
 cdef void say_elements_count(Call* c, Type type) noexcept nogil
 # HDEL, SREM, ZREM: key element [element ...]

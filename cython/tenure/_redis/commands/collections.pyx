@@ -4,14 +4,24 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 
 from tenure._redis.call cimport (
-    Call, changed, find_typed, is_word, parse_integer, say_array, say_bulk, say_error, say_integer, say_nil, say_syntax,
-    take_integer,
+    MOST_REPLY, Call, changed, find_typed, is_word, parse_integer, say_array, say_bulk, say_error, say_integer, say_nil,
+    say_syntax, take_integer,
 )
 from tenure._redis.encodings.scored cimport member_of, say_scored, score_of
 from tenure._redis.random cimport random_below, sample_ranks
 from tenure._store.effects cimport drop_element
 from tenure._store.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_select
 from tenure._store.node cimport Item
+
+cdef enum:
+    EMPTY_ELEMENT_BYTES = 6     # "$0\r\n\r\n"
+
+
+cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil:
+    if count <= MOST_REPLY // EMPTY_ELEMENT_BYTES:
+        return True
+    say_error(c, b"ERR the reply would be too large: ask for less at once")
+    return False
 
 
 cdef void say_elements_count(Call* c, Type type) noexcept nogil:
@@ -57,7 +67,7 @@ cdef void say_element(Call* c, const Item* item, uint64_t rank, bint values) noe
 cdef void say_random_elements(Call* c, Type type, const char* with_values) noexcept nogil:
     cdef bint refused, values = c.count == 4
     cdef Item* item
-    cdef int64_t count = 0, i, _i
+    cdef int64_t count = 0, i
     cdef uint64_t all
     cdef uint64_t* ranks
     if c.count > 2 and not take_integer(c, c.arguments[2], &count):
@@ -82,9 +92,12 @@ cdef void say_random_elements(Call* c, Type type, const char* with_values) noexc
         say_element(c, item, random_below(all), False)
         return
     if count < 0:
+        if not reply_can_hold(c, <uint64_t>-count * (2 if values else 1)):
+            return
         say_array(c, <uint64_t>-count * (2 if values and c.protocol == 2 else 1))
-        for _i in range(-count):
+        while count and not c.lost:
             say_element(c, item, random_below(all), values)
+            count += 1
         return
     ranks = sample_ranks(all, <uint64_t>count)
     if ranks == NULL:

@@ -23,7 +23,7 @@ from tenure._redis.encodings.rdb cimport (
     reading_release, write_bytes, write_string,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
-from tenure._redis.patterns cimport pattern_fits
+from tenure._redis.patterns cimport pattern_fits, pattern_refusal
 from tenure._redis.scripting.lua_commands cimport flag_name, is_plain_name
 from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, give_interpreter
@@ -32,7 +32,7 @@ from tenure._redis.table cimport declare, say_help
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
 from tenure._store.elements cimport (
-    TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
+    TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next, walk_seek,
 )
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 
@@ -125,19 +125,23 @@ cdef Key lower(Key name, char* into) noexcept nogil:
 
 cdef bint drop_library(Call* c, Key name) noexcept nogil:
     """Remove a library and its functions."""
+    cdef char text[MOST_NAME]
     cdef Element element
-    cdef Function f
+    cdef const Item* item
+    cdef Key dropped
     cdef Walk walk
-    cdef bint found = True
-    while found:                # one at a time: the tree changes under the walk
-        found = False
-        walk_over(c, FUNCTIONS, &walk)
-        while not found and walk_element(&walk, &element):
-            f = function_of(&element)
-            found = same(f.library, name)
+    walk_over(c, FUNCTIONS, &walk)
+    while walk_element(&walk, &element):
+        if not same(function_of(&element).library, name):
             walk_next(&walk)
-        if found and not changed(c, drop_element(&c.store.head, OWN_DATABASE, FUNCTIONS, element.key)):
+            continue
+        dropped = lower(element.key, text)      # a copy: the tree changes under the walk
+        if not changed(c, drop_element(&c.store.head, OWN_DATABASE, FUNCTIONS, dropped)):
             return False
+        item = key_find(c.base, c.root, OWN_DATABASE, FUNCTIONS)
+        if item == NULL:
+            break
+        walk_seek(&walk, c.base, item, dropped)
     return changed(c, drop_element(&c.store.head, OWN_DATABASE, LIBRARIES, name))
 
 
@@ -374,6 +378,9 @@ cdef void list_(Call* c) noexcept nogil:
             refuse_word(c, b"ERR Unknown argument %.*s", c.arguments[i])
             return
         i += 1
+    if pattern_refusal(pattern) != NULL:
+        say_error(c, pattern_refusal(pattern))
+        return
     walk_over(c, LIBRARIES, &walk)
     while walk_element(&walk, &element):
         if not chosen or pattern_fits(pattern, element.key):

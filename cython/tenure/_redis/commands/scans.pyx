@@ -14,7 +14,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
 from tenure._redis.encodings.scored cimport member_of, score_of
-from tenure._redis.patterns cimport pattern_fits, pattern_prefix
+from tenure._redis.patterns cimport pattern_fits, pattern_prefix, pattern_refusal
 from tenure._redis.random cimport random_below
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport end_of
@@ -37,10 +37,15 @@ cdef struct Scan:
     Key type                    # null: any
 
 
-cdef void set_pattern(Scan* s, Key pattern) noexcept nogil:
+cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
+    cdef const char* refusal = pattern_refusal(pattern)
+    if refusal != NULL:
+        say_error(c, refusal)
+        return False
     s.pattern = pattern
     s.any_name = pattern.size == 1 and pattern.bytes[0] == c"*"
     s.prefix = pattern_prefix(pattern)
+    return True
 
 
 cdef inline void begin_scan(Scan* s) noexcept nogil:
@@ -111,8 +116,7 @@ cdef void keys(Call* c) noexcept nogil:
     memset(&found, 0, sizeof(found))
     begin_scan(&s)
     s.count = UINT64_MAX
-    set_pattern(&s, c.arguments[1])
-    if scan_keys(c, &s, &found):
+    if take_pattern(c, &s, c.arguments[1]) and scan_keys(c, &s, &found):
         say_keys(c, &found)
     found.release()
 
@@ -155,7 +159,8 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
                 say_syntax(c)
                 return False
         elif is_word(c.arguments[i], b"match"):
-            set_pattern(s, c.arguments[i + 1])
+            if not take_pattern(c, s, c.arguments[i + 1]):
+                return False
         elif keys and is_word(c.arguments[i], b"type"):
             s.type = c.arguments[i + 1]
         else:

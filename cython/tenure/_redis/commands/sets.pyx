@@ -10,7 +10,10 @@ from tenure._redis.call cimport (
     find_typed, is_word, parse_integer, read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_set, say_syntax,
     take_integer,
 )
-from tenure._redis.commands.collections cimport remove_elements, say_elements_count
+from tenure._redis.commands.collections cimport remove_elements, reply_can_hold, say_elements_count
+from tenure._redis.commands.many_sets cimport (
+    FEW_SETS, Subtracted, drop_repeated_sets, gather_members, is_subtracted, prepare_subtracted, release_subtracted,
+)
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.random cimport random_below, sample_ranks
 from tenure._redis.table cimport declare
@@ -122,7 +125,7 @@ cdef void say_ranked(Call* c, const Item* item, uint64_t rank) noexcept nogil:
 cdef void srandmember(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item
-    cdef int64_t count = 0, i, _i
+    cdef int64_t count = 0, i
     cdef uint64_t all
     cdef uint64_t* ranks
     if c.count > 3:
@@ -146,9 +149,12 @@ cdef void srandmember(Call* c) noexcept nogil:
     elif all == 0 or count == 0:
         say_array(c, 0)
     elif count < 0:
+        if not reply_can_hold(c, <uint64_t>-count):
+            return
         say_array(c, <uint64_t>-count)
-        for _i in range(-count):
+        while count and not c.lost:
             say_ranked(c, item, random_below(all))
+            count += 1
     else:
         ranks = sample_ranks(all, <uint64_t>count)
         if ranks == NULL:
@@ -230,9 +236,9 @@ cdef bint in_all_others(Call* c, const Sets* sets, Key member) noexcept nogil:
     return True
 
 
-cdef bint in_any(Call* c, const Sets* sets, uint32_t begin, uint32_t end, Key member) noexcept nogil:
+cdef bint in_earlier(Call* c, const Sets* sets, uint32_t end, Key member) noexcept nogil:
     cdef uint32_t i
-    for i in range(begin, end):
+    for i in range(end):
         if has(c, sets.items.data[i], member):
             return True
     return False
@@ -245,7 +251,12 @@ cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[
     cdef Element element
     cdef Walk w
     cdef bint belongs
+    cdef Subtracted others
+    if how == UNION and sets.items.size > FEW_SETS:
+        c.lost = not gather_members(c, &sets.items, found) or c.lost
+        return found.size
     if how == INTERSECTION:     # walk the smallest set, and look its members up in the others
+        drop_repeated_sets(&sets.items)
         for i in range(<uint32_t>sets.items.size):
             if sets.items.data[i] == NULL:
                 return 0
@@ -253,6 +264,9 @@ cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[
                 sets.first = i
     elif how == UNION:
         last = <uint32_t>sets.items.size
+    elif not prepare_subtracted(c, &others, sets.items.data, sets.items.size):
+        c.lost = True
+        return 0
     for i in range(last):
         if sets.items.data[sets.first + i] == NULL:
             continue
@@ -261,15 +275,17 @@ cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[
             if how == INTERSECTION:
                 belongs = in_all_others(c, sets, element.key)
             elif how == UNION:
-                belongs = not in_any(c, sets, 0, i, element.key)
+                belongs = not in_earlier(c, sets, i, element.key)
             else:
-                belongs = not in_any(c, sets, 1, <uint32_t>sets.items.size, element.key)
+                belongs = not is_subtracted(c, &others, element.key)
             if belongs:
                 count += 1
                 if found != NULL and not found.push(element.key):
                     c.lost = True
-                    return count
+                    limit = 0
             walk_next(&w)
+    if how == DIFFERENCE:
+        release_subtracted(&others)
     return count
 
 
@@ -299,7 +315,7 @@ cdef void store_combined(Call* c, Combination how) noexcept nogil:
     if not take_sets(c, 2, c.count - 2, &sets):
         return
     count = combine(c, &sets, how, <uint64_t>INT64_MAX, &found)
-    if changed(c, copy_keys(&found, &copies)) and changed(c, drop_key(&c.store.head, c.database, target)):
+    if changed(c, not c.lost and copy_keys(&found, &copies)) and changed(c, drop_key(&c.store.head, c.database, target)):
         for i in range(found.size):
             if not changed(c, put_element(&c.store.head, c.database, target, TYPE_SET, found.data[i], NOTHING)):
                 break

@@ -10,6 +10,7 @@ from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, is_word, parse_float,
     parse_integer, read_key, say_error, say_integer, say_syntax, say_wrong_type, take_integer,
 )
+from tenure._redis.commands.many_sets cimport Subtracted, is_subtracted, prepare_subtracted, release_subtracted
 from tenure._redis.encodings.scored cimport (
     Scored, member_of, say_scored, say_scored_header, score_of, sort_scored, store_scored,
 )
@@ -19,6 +20,9 @@ from tenure._store.elements cimport (
 )
 from tenure._store.node cimport Item, Key
 from tenure._store.tree cimport key_compare, keys_equal
+
+cdef enum:
+    UNMERGED = 1 << 20          # members that a union may gather before it merges the equal ones
 
 cdef enum Combination:
     INTERSECTION, UNION, DIFFERENCE
@@ -174,20 +178,29 @@ cdef bint by_member(Scored a, Scored b) noexcept nogil:
     return order < 0 or (order == 0 and a.source < b.source)
 
 
-cdef bint is_in_result(Call* c, const Sources* s, Combination how, Scored* one) noexcept nogil:
-    """Whether a member of the first set belongs to an intersection or a difference, and then its score."""
+cdef bint is_in_all(Call* c, const Sources* s, Scored* one) noexcept nogil:
+    """Whether a member of the first set belongs to the intersection, and then its score."""
     cdef Source* other
     cdef Element element
-    cdef bint there
     cdef uint64_t i
     for i in range(1, s.sets.size):
         other = &s.sets.data[i]
-        there = other.item != NULL and element_find(c.base, other.item, one.member, &element)
-        if there == (how == DIFFERENCE):
+        if other.item == NULL or not element_find(c.base, other.item, one.member, &element):
             return False
-        if there:
-            one.score = aggregated(s.aggregate, one.score, scored_in(other.item, &element).score * other.weight)
+        one.score = aggregated(s.aggregate, one.score, scored_in(other.item, &element).score * other.weight)
     return True
+
+
+cdef bint prepare_difference(Call* c, const Sources* s, Subtracted* others) noexcept nogil:
+    cdef Vec[Item*] items
+    cdef bint enough = True
+    cdef size_t i
+    memset(&items, 0, sizeof(items))
+    for i in range(s.sets.size):
+        enough = enough and items.push(s.sets.data[i].item)
+    enough = enough and prepare_subtracted(c, others, items.data, items.size)
+    items.release()
+    return enough
 
 
 cdef void merge(Vec[Scored]* found, Aggregate how) noexcept nogil:
@@ -205,30 +218,39 @@ cdef void merge(Vec[Scored]* found, Aggregate how) noexcept nogil:
 
 cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
     """Count the members up to the limit, and add them to `found` unless that is null."""
-    cdef uint64_t count = 0, i
+    cdef uint64_t count = 0, merged = 0, i
+    cdef Subtracted others
     cdef Element element
     cdef Scored one
     cdef Source* source
     cdef Walk w
     if how != DIFFERENCE:
         sort_sources(s.sets.data, s.sets.data + s.sets.size, smaller)
+    elif not prepare_difference(c, s, &others):
+        c.lost = c.full = True
+        return 0
     for i in range(s.sets.size if how == UNION else 1):
         source = &s.sets.data[i]
         if source.item == NULL:
             continue
+        if how == UNION and found.size > UNMERGED + 4 * merged:     # or sets that overlap would each take memory
+            merge(found, s.aggregate)
+            merged = found.size
         walk_first(&w, c.base, source.item)
         while count < s.limit and walk_element(&w, &element):
             one = scored_in(source.item, &element)
             one.score = weighted(one.score, source.weight)
             one.source = <uint32_t>i
-            if how == UNION or is_in_result(c, s, how, &one):
+            if how == UNION or (is_in_all(c, s, &one) if how == INTERSECTION else not is_subtracted(c, &others, one.member)):
                 count += 1
                 if found != NULL and not found.push(one):
                     c.lost = c.full = True
-                    return count
+                    s.limit = 0
             walk_next(&w)
     if how == UNION:
         merge(found, s.aggregate)
+    elif how == DIFFERENCE:
+        release_subtracted(&others)
     return count
 
 

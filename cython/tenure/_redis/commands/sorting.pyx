@@ -12,6 +12,7 @@ from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, is_word, parse_float, read_key,
     say_array, say_bulk, say_error, say_nil, say_syntax, say_wrong_type, take_integer,
 )
+from tenure._redis.commands.collections cimport reply_can_hold
 from tenure._redis.commands.lists cimport store_list
 from tenure._redis.encodings.scored cimport member_of
 from tenure._redis.table cimport declare
@@ -200,11 +201,18 @@ cdef bint put_in_order(Call* c, const Item* item, Options* o, Vec[Sorted]* all) 
 
 # ------------------------------------------------------------------------------------------------------------ results
 
+cdef inline uint64_t first_wanted(const Options* o, uint64_t all) noexcept nogil:
+    return min(<uint64_t>max(o.offset, <int64_t>0), all)
+
+
+cdef inline uint64_t count_wanted(const Options* o, uint64_t all) noexcept nogil:
+    cdef uint64_t count = all - first_wanted(o, all)
+    return count if o.limit < 0 else min(count, <uint64_t>o.limit)
+
+
 cdef bint collect(Call* c, const Options* o, const Vec[Sorted]* all, Vec[Key]* results) noexcept nogil:
-    cdef uint64_t begin = min(<uint64_t>max(o.offset, <int64_t>0), all.size), count = all.size - begin, i, k
-    if o.limit >= 0:
-        count = min(count, <uint64_t>o.limit)
-    for i in range(begin, begin + count):
+    cdef uint64_t begin = first_wanted(o, all.size), i, k
+    for i in range(begin, begin + count_wanted(o, all.size)):
         if o.get.size == 0 and not results.push(all.data[i].element):
             return False
         for k in range(o.get.size):
@@ -244,7 +252,7 @@ cdef void run(Call* c, bint stores) noexcept nogil:
             say_wrong_type(c)
         elif not gather(c, item, &all):
             c.lost = c.full = True
-        elif put_in_order(c, item, &o, &all):
+        elif reply_can_hold(c, count_wanted(&o, all.size) * o.get.size) and put_in_order(c, item, &o, &all):
             if collect(c, &o, &all, &results):
                 answer(c, &o, &results)
             else:

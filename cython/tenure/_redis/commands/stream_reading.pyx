@@ -285,6 +285,8 @@ cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nog
     cdef uint64_t served = 0
     cdef uint32_t i
     for i in range(r.streams):
+        if c.lost:              # one long stream may be named any number of times
+            return
         if not r.by_group:
             read_stream(c, r, &places.data[i], c.arguments[r.keys + i], &served)
         elif not read_for_group(c, r, &places.data[i], c.arguments[r.keys + i], &served):

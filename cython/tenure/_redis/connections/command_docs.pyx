@@ -15,6 +15,7 @@ from tenure._redis.users.categories cimport CATEGORIES, category_has, category_n
 
 cdef enum:
     FLAGS = 11
+    MAX_NAMES = 10000           # of one request: a short name may have a description of several KiB
 
 cdef uint32_t flag_bits[FLAGS]
 cdef const char* flag_names[FLAGS]
@@ -200,6 +201,8 @@ cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* ar
         return unknown_subcommand(out, b"command", &arguments[1])
     if count == 2:
         return put_all(out, protocol, documents, False)
+    if count - 2 > MAX_NAMES:
+        return error(out, b"ERR the reply would be too large: ask for less at once")
     if documents:
         for i in range(2, count):
             known += command_of(&arguments[i], 1) != NULL

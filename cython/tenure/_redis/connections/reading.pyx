@@ -55,7 +55,7 @@ cdef Reading read_here(
         s.keys_found += call.found
         s.keys_absent += call.absent
     if call.lost:
-        done = c.output.size - before > MOST_REPLY
+        done = c.output.size > MOST_REPLY
         c.output.size = before
         return READING_DONE if done and error(
             &c.output, b"ERR the reply would be too large: ask for less at once") else READING_MEMORY

@@ -16,7 +16,7 @@ from tenure._redis.connections.audience cimport (
 from tenure._redis.connections.say cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
 from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Subscription, remove_client
-from tenure._redis.patterns cimport pattern_fits
+from tenure._redis.patterns cimport pattern_fits, pattern_refusal
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
 from tenure._store.store cimport Listener, store_listen
 from tenure._store.tree cimport keys_equal
@@ -118,6 +118,9 @@ cdef bint subscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t cou
     if c.subscriptions.size + count - 1 > MOST_SUBSCRIPTIONS:
         return error(&c.output, b"ERR too many subscriptions of one client")
     for i in range(1, count):
+        if kind == TO_PATTERN and pattern_refusal(arguments[i]) != NULL:
+            return error(&c.output, pattern_refusal(arguments[i]))
+    for i in range(1, count):
         if place_of(c, &arguments[i], kind) == c.subscriptions.size and not add(s, c, &arguments[i], kind):
             return False
         if not confirm(c, kind, False, &arguments[i]):
@@ -136,6 +139,8 @@ cdef bint unsubscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     cdef bint found = False, enough = True
     cdef size_t at = 0
     cdef uint32_t i
+    if count - 1 > MOST_SUBSCRIPTIONS:          # each name is compared with each subscription
+        return error(&c.output, b"ERR a client has at most 10000 subscriptions: name fewer, or none to end them all")
     for i in range(1, count):
         at = place_of(c, &arguments[i], kind)
         enough = enough and (leave(s, c, at) if at < c.subscriptions.size else confirm(c, kind, True, &arguments[i]))
@@ -180,6 +185,8 @@ cdef void add_count(void* context, const char* name, size_t size, uint64_t count
 
 cdef bint list_channels(Front* f, Client* c, uint32_t kind, const Key* pattern) noexcept nogil:
     cdef Naming n
+    if pattern != NULL and pattern_refusal(pattern[0]) != NULL:
+        return error(&c.output, pattern_refusal(pattern[0]))
     memset(&n, 0, sizeof(n))
     n.pattern = pattern
     n.enough = True

@@ -448,6 +448,6 @@ cdef void say_entry(Call* c, const Element* element) noexcept nogil:
     say_array(c, 2)
     say_id(c, id_in(element))
     say_array(c, count)
-    while count:
+    while count and not c.lost:
         say_bulk(c, take_bytes(&r))
         count -= 1

@@ -95,6 +95,7 @@ cdef struct Lua:
     double (*tonumber)(State* L, int at) noexcept nogil
     const char* (*tolstring)(State* L, int at, size_t* size) noexcept nogil
     const void* (*topointer)(State* L, int at) noexcept nogil
+    Function (*tocfunction)(State* L, int at) noexcept nogil
     size_t (*objlen)(State* L, int at) noexcept nogil
     void (*pushnil)(State* L) noexcept nogil
     void (*pushboolean)(State* L, int value) noexcept nogil

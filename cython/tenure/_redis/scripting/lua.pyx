@@ -86,6 +86,7 @@ def open_library(path: str) -> None:
     take(library, b"lua_tonumber", <void**>&found.tonumber)
     take(library, b"lua_tolstring", <void**>&found.tolstring)
     take(library, b"lua_topointer", <void**>&found.topointer)
+    take(library, b"lua_tocfunction", <void**>&found.tocfunction)
     take(library, b"lua_objlen", <void**>&found.objlen)
     take(library, b"lua_pushnil", <void**>&found.pushnil)
     take(library, b"lua_pushboolean", <void**>&found.pushboolean)

@@ -9,9 +9,7 @@ What only a connection can answer is refused, except for the few things that scr
 from libc.stdint cimport int32_t, int64_t, uint32_t, uintptr_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, strcmp, strlen
-from posix.time cimport CLOCK_THREAD_CPUTIME_ID, clock_gettime, timespec
 
-from tenure._core.clock cimport clock_monotonic_ns
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command, date_of_time,
@@ -20,12 +18,12 @@ from tenure._redis.call cimport (
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.scripting.lua cimport (
-    LUA_COUNT_HOOK, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
+    LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
 )
 from tenure._redis.scripting.lua_interpreter cimport (
-    KEPT_NAMES, MOST_HELD_NS, MOST_STACK, OUTCOME_FULL, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED, Interpreter, Name,
-    Outcome, interpreter_of,
+    KEPT_NAMES, OUTCOME_FULL, OUTCOME_OPEN, OUTCOME_UNDECIDED, Interpreter, Name, interpreter_of,
 )
+from tenure._redis.scripting.lua_limits cimport check_soon_if_late, leave
 from tenure._redis.scripting.lua_replies cimport push_error, push_reply
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._redis.users.users cimport ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, user_may
@@ -36,64 +34,9 @@ from tenure._store.node cimport OWN_DATABASE, Key
 cdef enum:
     NUMBER_BYTES = 32           # of a number that is passed as an argument
     MOST_NAME = 1024            # of a function
-    LOOK_STEPS = 4096
 
 
 # ------------------------------------------------------------------------------------------------------------- endings
-
-cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil:
-    """Inside a callback from a library function, only an error can leave the script. So retry at every instruction."""
-    if i.outcome == OUTCOME_OPEN:
-        i.outcome = outcome
-    if lua.isyieldable(L):
-        i.pausing = True
-        return lua.yield_(L, 0)
-    return stop(L, i)
-
-
-cdef int stop(State* L, Interpreter* i) noexcept nogil:
-    if not i.stopping:
-        i.stopping = True
-        lua.sethook(L, i.hook, LUA_COUNT_HOOK, 1)
-    return lua.raise_(L, b"the script was ended")
-
-
-cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
-    """On a busy machine, time also passes while the thread is not running. Once the limit seems exceeded, count only
-    the thread's CPU time.
-    """
-    cdef timespec own
-    cdef int64_t own_ns
-    if now_ns < i.slice_end_ns + MOST_HELD_NS:
-        return False
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own)
-    own_ns = <int64_t>own.tv_sec * 1000000000 + own.tv_nsec + 1
-    if i.held_from_ns == 0:
-        i.held_from_ns = own_ns
-    return own_ns - i.held_from_ns > MOST_HELD_NS
-
-
-cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
-    cdef int64_t now_ns
-    i.steps += min(steps, <uint32_t>LOOK_STEPS)
-    if i.steps < LOOK_STEPS or i.call == NULL:
-        return
-    i.steps = 0
-    now_ns = clock_monotonic_ns()
-    if now_ns > i.slice_end_ns and i.call.store == NULL:
-        i.outcome = OUTCOME_UNDECIDED
-    elif is_held(i, now_ns):
-        i.outcome = OUTCOME_LATE
-    else:
-        return
-    stop(L, i)
-
-
-cdef void descend(State* L, const Interpreter* i) noexcept nogil:
-    cdef char here
-    if i.stack_at - <uintptr_t>&here > MOST_STACK:      # it grows downwards
-        lua.raise_(L, b"stack overflow")
-
 
 cdef int raise_error(State* L, const char* text) noexcept nogil:
     push_error(L, text, strlen(text))
@@ -274,6 +217,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
     i.wrote = i.wrote or command.flags & FLAG_WRITE
     c.found = c.absent = 0
     command.run(c)
+    check_soon_if_late(i)
     if c.store == NULL:
         i.call.found += c.found
         i.call.absent += c.absent
@@ -307,6 +251,7 @@ cdef int sha1hex(State* L) noexcept nogil:
         return raise_error(L, b"ERR wrong number of arguments")
     bytes = lua.tolstring(L, 1, &size)
     sha1_text(bytes, size, text)        # empty for a value that is not a string
+    check_soon_if_late(interpreter_of(L))
     lua.pushlstring(L, text, 40)
     return 1
 

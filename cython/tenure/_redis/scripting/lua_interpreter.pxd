@@ -67,6 +67,8 @@ cdef struct Interpreter:
     void* allocate_data
     uint64_t used_bytes
     Hook hook
+    uint64_t paced_bytes        # the hook runs often enough for blocks of this size (lua_limits.pxd)
+    bint hurried                # ... but now at the next instruction
     Interpreter* next           # spare ones
     Vec[Script] scripts
     uint16_t by_text[SLOTS]     # 0, or its index in `scripts` plus one

@@ -14,8 +14,8 @@ from tenure._redis.call cimport spell_integer
 from tenure._redis.scripting.lua cimport (
     LUA_BOOLEAN, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_POINTER, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
 )
-from tenure._redis.scripting.lua_commands cimport look_up
 from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
+from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
     MOST_TEXT = 64 << 20       # bytes of JSON

@@ -9,8 +9,8 @@ from libc.stdint cimport int16_t, int32_t, int64_t, int8_t, uint32_t, uint64_t, 
 from libc.string cimport memcpy
 
 from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, Function, State, lua, pop
-from tenure._redis.scripting.lua_commands cimport look_up
 from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
+from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
     MOST_BYTES = 64 << 20

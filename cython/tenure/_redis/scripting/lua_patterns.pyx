@@ -14,8 +14,8 @@ from libc.string cimport memchr, memcmp, memcpy
 from tenure._redis.scripting.lua cimport (
     LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Function, State, lua, pop,
 )
-from tenure._redis.scripting.lua_commands cimport descend, look_up
 from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
+from tenure._redis.scripting.lua_limits cimport descend, look_up
 
 cdef extern from "<ctype.h>" nogil:
     int isalnum(int letter) noexcept

@@ -1,16 +1,18 @@
 """Converts Redis replies to Lua values and back, by Redis's rules."""
 
 from libc.math cimport isnan
-from libc.stdint cimport INT64_MIN, int64_t, uint64_t
+from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
 from libc.string cimport memchr, memcpy, strlen
 
 from tenure._net.resp cimport reply_bulk, reply_error, reply_raw
 from tenure._redis.call cimport (
-    say_array, say_array_around, say_boolean, say_float, say_integer, say_map_around, say_nil,
+    MOST_REPLY, say_array, say_array_around, say_boolean, say_float, say_integer, say_map_around, say_nil,
 )
 from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, lua, pop
+from tenure._redis.scripting.lua_interpreter cimport interpreter_of
+from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
     MOST_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
@@ -223,12 +225,20 @@ cdef bint say_verbatim(State* L, Call* c) noexcept nogil:
     return True
 
 
+cdef void count_moved(State* L, Call* c, size_t begin) noexcept nogil:
+    """A head that is put in front afterwards moves all that follows, once for each level of nesting."""
+    look_up(L, interpreter_of(L), <uint32_t>((c.reply.size - begin) >> 10))
+
+
 cdef void say_pairs(State* L, Call* c, int protocol, int depth, bint values) noexcept nogil:
     """Of the table on top."""
     cdef size_t begin = c.reply.size
     cdef uint64_t count = 0
     lua.pushnil(L)
     while lua.next(L, -2):
+        if c.lost:
+            pop(L, 2)
+            return
         if values:
             lua.pushvalue(L, -2)
             say_value(L, c, protocol, depth)
@@ -238,6 +248,7 @@ cdef void say_pairs(State* L, Call* c, int protocol, int depth, bint values) noe
             lua.pushvalue(L, -1)
             say_value(L, c, protocol, depth)
         count += 1
+    count_moved(L, c, begin)
     if values:
         say_map_around(c, begin, count)
         return
@@ -306,7 +317,7 @@ cdef void say_elements(State* L, Call* c, int protocol, int depth) noexcept nogi
     cdef size_t count = 0
     say_array(c, expected)
     body = c.reply.size
-    while True:
+    while not c.lost:
         lua.rawgeti(L, -1, <int>(count + 1))
         if lua.type(L, -1) == LUA_NIL:
             pop(L, 1)
@@ -314,6 +325,7 @@ cdef void say_elements(State* L, Call* c, int protocol, int depth) noexcept nogi
         say_value(L, c, protocol, depth)
         count += 1
     if count != expected and not c.lost:
+        count_moved(L, c, begin)
         c.reply.remove(begin, body - begin)
         say_array_around(c, begin, count)
 
@@ -338,6 +350,9 @@ cdef void say_value(State* L, Call* c, int protocol, int depth) noexcept nogil:
         say_nil(c)
     elif depth >= MOST_DEPTH or not lua.checkstack(L, 4):
         c.lost = c.lost or not reply_error(c.reply, b"ERR reached lua stack limit", 27)
-    elif not say_special(L, c, protocol, depth + 1):
-        say_elements(L, c, protocol, depth + 1)
+    else:
+        look_up(L, interpreter_of(L), 1)        # a table may be returned any number of times, even inside itself
+        if not say_special(L, c, protocol, depth + 1):
+            say_elements(L, c, protocol, depth + 1)
+    c.lost = c.lost or c.reply.size > MOST_REPLY
     pop(L, 1)

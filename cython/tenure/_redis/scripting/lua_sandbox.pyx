@@ -13,13 +13,14 @@ from libc.string cimport memcmp, memcpy, memset, strlen
 
 from tenure._redis.random cimport random_below
 from tenure._redis.scripting.lua cimport (
-    LUA_COUNT_HOOK, LUA_GLOBALS, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
+    LUA_GLOBALS, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Function, State, lua, pop,
 )
-from tenure._redis.scripting.lua_commands cimport descend, leave, push_commands, push_loading_commands
+from tenure._redis.scripting.lua_commands cimport push_commands, push_loading_commands
 from tenure._redis.scripting.lua_interpreter cimport (
     KEPT_SCRIPTS, OUTCOME_OPEN, SHA_BYTES, SLOTS, Script, interpreter_of, note_stack,
 )
 from tenure._redis.scripting.lua_json cimport push_json, reset_json
+from tenure._redis.scripting.lua_limits cimport check_soon_if_late, descend, leave, pace_hook
 from tenure._redis.scripting.lua_msgpack cimport push_msgpack
 from tenure._redis.scripting.lua_patterns cimport put_patterns
 from tenure._redis.scripting.lua_replies cimport REPLY_NAMES, push_reply_names
@@ -55,7 +56,7 @@ cdef enum:
     MOST_BYTES = 256 << 20      # of a state
     KEPT_BYTES = 16 << 20       # a larger state is not reused
     KEPT_SPARE = 4
-    HOOK_INSTRUCTIONS = 10000   # between two clock checks: about 50 us
+    SLOT_BYTES = 8              # of an element of a table
 
 cdef const char* PRELUDE
 PRELUDE = b"""
@@ -65,7 +66,7 @@ local xpcall, pcall, load, collectgarbage = xpcall, pcall, load, collectgarbage
 local create, resume, yield, status, running =
     coroutine.create, coroutine.resume, coroutine.yield, coroutine.status, coroutine.running
 local refuse, refuse_plainly, missing = host.refuse, host.refuse_plainly, host.missing
-local begin, finish, keep_error = host.begin, host.finish, host.keep_error
+local begin, finish, keep_error, check_time = host.begin, host.finish, host.keep_error, host.check_time
 local left, leave, is_outermost, no_yield, descend = host.left, host.leave, host.is_outermost, host.no_yield, host.descend
 
 local guards = setmetatable({}, {__mode = 'k'})
@@ -129,6 +130,7 @@ function names.load(chunk, name)
 end
 function names.loadstring(text, name) return load(text, name or text, 't') end
 function names.collectgarbage(what, ...)
+    check_time()
     if what == 'count' or what == 'collect' or what == 'step' or what == nil then return collectgarbage(what, ...) end
     return 0
 end
@@ -179,6 +181,8 @@ cdef void* allocate(void* self, void* block, size_t old_bytes, size_t new_bytes)
     found = i.allocate(i.allocate_data, block, old_bytes, new_bytes)
     if found != NULL or new_bytes == 0:
         i.used_bytes += new_bytes - old_bytes
+        if new_bytes > i.paced_bytes:
+            pace_hook(i, new_bytes)     # Lua allows this at any time
     return found
 
 
@@ -218,6 +222,11 @@ cdef int descend_too(State* L) noexcept nogil:
     return 0
 
 
+cdef int check_time(State* L) noexcept nogil:
+    check_soon_if_late(interpreter_of(L))
+    return 0
+
+
 cdef int leave_too(State* L) noexcept nogil:
     return leave(L, interpreter_of(L), OUTCOME_OPEN)
 
@@ -225,6 +234,24 @@ cdef int leave_too(State* L) noexcept nogil:
 cdef int is_outermost(State* L) noexcept nogil:
     lua.pushboolean(L, L == interpreter_of(L).thread)
     return 1
+
+
+cdef int insert(State* L) noexcept nogil:
+    """`table.insert` moves every slot between the position and the end, also billions that do not exist."""
+    if lua.gettop(L) == 3 and lua.type(L, 1) == LUA_TABLE and not (
+            0 <= lua.tonumber(L, 2) + 2147483648.0 < 4294967296.0
+            and <double>lua.objlen(L, 1) - lua.tonumber(L, 2) <= <double>(interpreter_of(L).paced_bytes // SLOT_BYTES)):
+        return lua.argument_error(L, 2, b"position out of bounds")
+    return (<Function>lua.topointer(L, LUA_UPVALUES - 1))(L)
+
+
+cdef void guard_insert(State* L) noexcept nogil:
+    lua.getfield(L, LUA_GLOBALS, b"table")
+    lua.getfield(L, -1, b"insert")
+    lua.pushlightuserdata(L, <void*>lua.tocfunction(L, -1))
+    lua.pushcclosure(L, insert, 1)
+    lua.setfield(L, -3, b"insert")
+    pop(L, 2)
 
 
 cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
@@ -246,6 +273,7 @@ cdef void push_host(State* L, Interpreter* i) noexcept nogil:
     put_function(L, b"left", left)
     put_function(L, b"leave", leave_too)
     put_function(L, b"descend", descend_too)
+    put_function(L, b"check_time", check_time)
     put_function(L, b"is_outermost", is_outermost)
     put_function(L, b"keep_error", keep_error)
     lua.pushnumber(L, <double>random_below(1 << 52))
@@ -270,6 +298,7 @@ cdef int open_state(State* L) noexcept nogil:
     lua.getfield(L, LUA_GLOBALS, b"string")
     put_patterns(L)
     pop(L, 1)
+    guard_insert(L)
     if lua.loadbuffer(L, PRELUDE, strlen(PRELUDE), b"=redis", b"t"):
         return lua.error(L)
     push_host(L, i)
@@ -376,15 +405,14 @@ cdef Interpreter* take_interpreter(Hook hook) noexcept nogil:
         close_interpreter(i)
         return NULL
     lua.settop(i.main, 0)
-    lua.sethook(i.main, hook, LUA_COUNT_HOOK, HOOK_INSTRUCTIONS)
     return i
 
 
 cdef void give_interpreter(Interpreter* i) noexcept nogil:
     cdef Spare* spare = spare_ones()
-    if i.stopping:
-        lua.sethook(i.main, i.hook, LUA_COUNT_HOOK, HOOK_INSTRUCTIONS)
+    if i.stopping or i.hurried or i.paced_bytes > max(2 * i.used_bytes, <uint64_t>1 << 20):
         i.stopping = False
+        pace_hook(i, min(i.paced_bytes, i.used_bytes))
     i.pausing = False
     i.call = NULL
     if i.json_changed:

@@ -12,11 +12,12 @@ from libc.string cimport memcpy
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._redis.call cimport parse_integer, say_error, say_ok
 from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, Place, State, lua, lua_missing
-from tenure._redis.scripting.lua_commands cimport is_held, leave, raise_error
+from tenure._redis.scripting.lua_commands cimport raise_error
 from tenure._redis.scripting.lua_interpreter cimport (
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED, SCRIPT_ALLOW_OOM, SCRIPT_DECLARED,
     SCRIPT_NO_WRITES, Outcome, interpreter_of, note_stack,
 )
+from tenure._redis.scripting.lua_limits cimport is_held, leave, pace_hook
 from tenure._redis.scripting.lua_sandbox cimport give_interpreter, renew_thread, take_interpreter
 from tenure._redis.users.users cimport line_of, user_read, users_in
 
@@ -51,6 +52,8 @@ cdef void check_clock(State* L, Place* place) noexcept nogil:
     if i.outcome != OUTCOME_OPEN:
         leave(L, i, i.outcome)
         return
+    if i.hurried:
+        pace_hook(i, i.paced_bytes)
     now_ns = clock_monotonic_ns()
     if i.loading:
         if is_held(i, now_ns):

@@ -1,0 +1,86 @@
+"""Gathers and sorts the members of many sets; see `many_sets.pxd`."""
+
+from libc.stdint cimport uint64_t
+from libc.string cimport memset
+
+from tenure._redis.encodings.scored cimport member_of
+from tenure._store.elements cimport (
+    TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
+)
+from tenure._store.tree cimport key_compare, keys_equal
+
+ctypedef bint (*Relation)(Key a, Key b) noexcept nogil
+
+cdef extern from "<algorithm>" namespace "std" nogil:
+    void sort_sets "std::sort"(Item** begin, Item** end) noexcept
+    Item** unique_sets "std::unique"(Item** begin, Item** end) noexcept
+    void sort_keys "std::sort"(Key* begin, Key* end, Relation before) noexcept
+    Key* unique_keys "std::unique"(Key* begin, Key* end, Relation same) noexcept
+    bint binary_search(const Key* begin, const Key* end, Key key, Relation before) noexcept
+
+
+cdef bint precedes(Key a, Key b) noexcept nogil:
+    return key_compare(a, b) < 0
+
+
+cdef inline uint64_t size_of(Call* c, const Item* item) noexcept nogil:
+    return elements_count(c.base, item) if item != NULL else 0
+
+
+cdef void drop_repeated_sets(Vec[Item*]* sets) noexcept nogil:
+    if sets.size > FEW_SETS:
+        sort_sets(sets.data, sets.data + sets.size)
+        sets.size = <size_t>(unique_sets(sets.data, sets.data + sets.size) - sets.data)
+
+
+cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept nogil:
+    cdef const Item* item
+    cdef Element element
+    cdef Walk w
+    cdef size_t i
+    drop_repeated_sets(sets)
+    for i in range(sets.size):
+        item = sets.data[i]
+        if item == NULL:
+            continue
+        walk_first(&w, c.base, item)
+        while walk_element(&w, &element):
+            if not members.push(member_of(&element) if item.type == TYPE_SORTED_SET else element.key):
+                return False
+            walk_next(&w)
+    sort_keys(members.data, members.data + members.size, precedes)
+    members.size = <size_t>(unique_keys(members.data, members.data + members.size, keys_equal) - members.data)
+    return True
+
+
+cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil:
+    """A set that is smaller than the first is gathered. A larger one costs less to search than to gather."""
+    cdef uint64_t gathered_below = size_of(c, sets[0]) if count > FEW_SETS else 0
+    cdef Vec[Item*] small
+    cdef bint enough = True
+    cdef size_t i
+    memset(s, 0, sizeof(Subtracted))
+    memset(&small, 0, sizeof(small))
+    for i in range(1, count):
+        if sets[i] != NULL:
+            enough = enough and (small.push(sets[i]) if size_of(c, sets[i]) < gathered_below else s.sets.push(sets[i]))
+    drop_repeated_sets(&s.sets)
+    enough = enough and gather_members(c, &small, &s.members)
+    small.release()
+    if not enough:
+        release_subtracted(s)
+    return enough
+
+
+cdef bint is_subtracted(Call* c, const Subtracted* s, Key member) noexcept nogil:
+    cdef Element element
+    cdef size_t i
+    for i in range(s.sets.size):
+        if element_find(c.base, s.sets.data[i], member, &element):
+            return True
+    return binary_search(s.members.data, s.members.data + s.members.size, member, precedes)
+
+
+cdef void release_subtracted(Subtracted* s) noexcept nogil:
+    s.sets.release()
+    s.members.release()

@@ -1,0 +1,90 @@
+"""Paces the hook that checks a script's time, and ends scripts; see `lua_limits.pxd`."""
+
+from libc.stdint cimport uintptr_t
+from posix.time cimport CLOCK_THREAD_CPUTIME_ID, clock_gettime, timespec
+
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
+from tenure._redis.scripting.lua cimport LUA_COUNT_HOOK, lua
+from tenure._redis.scripting.lua_interpreter cimport (
+    MOST_HELD_NS, MOST_STACK, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED,
+)
+
+cdef enum:
+    LOOK_STEPS = 4096
+    HOOK_INSTRUCTIONS = 10000   # between two clock checks: about 50 us
+    SMALL_BYTES = 256 << 10     # of a string or a table; with one that is twice as large, the hook runs twice as often
+
+
+cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil:
+    cdef int instructions = HOOK_INSTRUCTIONS
+    i.paced_bytes = SMALL_BYTES
+    while i.paced_bytes < largest_bytes:
+        i.paced_bytes *= 2
+        instructions //= 2
+    i.hurried = False
+    if not i.stopping:
+        lua.sethook(i.main, i.hook, LUA_COUNT_HOOK, max(instructions, 1))
+
+
+cdef void check_soon_if_late(Interpreter* i) noexcept nogil:
+    if clock_monotonic_coarse_ns() > i.slice_end_ns + MOST_HELD_NS:
+        i.hurried = True
+        lua.sethook(i.main, i.hook, LUA_COUNT_HOOK, 1)
+
+
+cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil:
+    """Inside a callback from a library function, only an error can leave the script. So retry at every instruction."""
+    if i.outcome == OUTCOME_OPEN:
+        i.outcome = outcome
+    if lua.isyieldable(L):
+        i.pausing = True
+        return lua.yield_(L, 0)
+    return stop(L, i)
+
+
+cdef int stop(State* L, Interpreter* i) noexcept nogil:
+    if not i.stopping:
+        i.stopping = True
+        lua.sethook(L, i.hook, LUA_COUNT_HOOK, 1)
+    return lua.raise_(L, b"the script was ended")
+
+
+cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
+    """On a busy machine, time also passes while the thread is not running. Once the limit seems exceeded, count only
+    the thread's CPU time.
+    """
+    cdef timespec own
+    cdef int64_t own_ns
+    if now_ns < i.slice_end_ns + MOST_HELD_NS:
+        return False
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own)
+    own_ns = <int64_t>own.tv_sec * 1000000000 + own.tv_nsec + 1
+    if i.held_from_ns == 0:
+        i.held_from_ns = own_ns
+    return own_ns - i.held_from_ns > MOST_HELD_NS
+
+
+cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
+    cdef int64_t now_ns
+    i.steps += min(steps, <uint32_t>LOOK_STEPS)
+    if i.steps < LOOK_STEPS:
+        return
+    i.steps = 0
+    now_ns = clock_monotonic_ns()
+    if i.loading and is_held(i, now_ns):
+        lua.raise_(L, b"FUNCTION LOAD timeout")
+    if i.loading or i.call == NULL:
+        return
+    if now_ns > i.slice_end_ns and i.call.store == NULL:
+        i.outcome = OUTCOME_UNDECIDED
+    elif is_held(i, now_ns):
+        i.outcome = OUTCOME_LATE
+    else:
+        return
+    stop(L, i)
+
+
+cdef void descend(State* L, const Interpreter* i) noexcept nogil:
+    cdef char here
+    if i.stack_at - <uintptr_t>&here > MOST_STACK:      # it grows downwards
+        lua.raise_(L, b"stack overflow")

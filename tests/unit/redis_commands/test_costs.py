@@ -1,0 +1,167 @@
+"""No argument makes a command run without end, or cost more than the data that it reads and writes."""
+
+from __future__ import annotations
+
+import random
+import time
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.slowness import took_less
+
+from tenure._dev.redis_by_hand import RedisByHand
+
+from .comparison import split
+
+if TYPE_CHECKING:
+    from .comparison import Comparison
+
+TOO_LARGE = b"-ERR the reply would be too large: ask for less at once\r\n"
+LATE = b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
+
+
+@pytest.fixture
+def store() -> RedisByHand:
+    return RedisByHand()
+
+
+def quickly(store: RedisByHand, *words: bytes, limit_s: float = 0.5) -> bytes:
+    """The reply to a command that may take only so much processor time."""
+    before = time.thread_time()
+    try:
+        return store.call(*words)
+    finally:
+        took_less(time.thread_time() - before, limit_s)
+
+
+def numbers(count: int) -> list[bytes]:
+    return [b"%d" % number for number in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("fill", "draw"),
+    [
+        ((b"SADD", b"k"), b"SRANDMEMBER"),
+        ((b"HSET", b"k", b"f"), b"HRANDFIELD"),
+        ((b"ZADD", b"k", b"1"), b"ZRANDMEMBER"),
+    ],
+)
+def test_more_random_members_than_a_reply_can_hold_are_refused(store, fill, draw):
+    store.call(*fill, b"v")
+    assert quickly(store, draw, b"k", b"-%d" % 10**15) == TOO_LARGE
+    assert len(split(store.call(draw, b"k", b"-1000"))) == 1001
+
+
+def test_a_sample_of_a_large_set_costs_only_its_own_size(store):
+    store.call(b"SADD", b"k", *numbers(200_000))
+    samples = [split(store.call(b"SRANDMEMBER", b"k", b"5000"))[1:] for _ in range(2)]
+    assert [len(set(sample)) for sample in samples] == [5000, 5000]
+    assert len(set(samples[0]) & set(samples[1])) < 500
+    store.call(b"SRANDMEMBER", b"k", b"256", times=50)
+    few_ns = store.spent_ns
+    store.call(b"SRANDMEMBER", b"k", b"257", times=50)
+    took_less(store.spent_ns / 1e9, 4 * few_ns / 1e9)
+
+
+def test_many_small_sets_are_combined_at_the_cost_of_their_members(store):
+    names = numbers(20_000)
+    store.call(b"EVAL", b"for i = 0, 19999 do redis.call('sadd', i, i) end", b"0")
+    store.call(b"SADD", b"all", b"extra", *names)
+    assert quickly(store, b"SUNIONSTORE", b"union", *names) == b":20000\r\n"
+    assert quickly(store, b"SDIFF", b"all", *names) == b"*1\r\n$5\r\nextra\r\n"
+    assert quickly(store, b"ZDIFF", b"20001", b"all", *names) == b"*1\r\n$5\r\nextra\r\n"
+    assert quickly(store, b"SINTERCARD", b"20000", *[b"all", b"union"] * 10_000) == b":20000\r\n"
+
+
+def test_many_sets_combine_as_in_redis(both: Comparison):
+    chance = random.Random(1)
+    for number in range(30):
+        members = chance.sample(numbers(300), chance.choice([1, 5, 40, 290]))
+        both.call(b"SADD", b"s%d" % number, *members)
+        both.call(b"ZADD", b"z%d" % number, *(word for member in members for word in (member, member)))
+    for _ in range(60):
+        chosen = chance.choices(range(32), k=chance.randint(7, 14))
+        for command in (b"SUNION", b"SINTER", b"SDIFF"):
+            both.call(command, *(b"s%d" % number for number in chosen), sorted_reply=True)
+        mixed = [chance.choice([b"s%d", b"z%d"]) % number for number in chosen]
+        both.call(b"ZDIFF", b"%d" % len(mixed), *mixed, b"WITHSCORES")
+
+
+def test_a_union_that_merges_on_the_way_adds_every_score(store):
+    store.call(b"ZADD", b"z", *(word for member in numbers(1000) for word in (member, member)))
+    assert store.call(b"ZUNIONSTORE", b"sum", b"1100", *[b"z"] * 1100) == b":1000\r\n"
+    assert store.call(b"ZSCORE", b"sum", b"7") == b"$4\r\n7700\r\n"
+
+
+def test_many_bit_fields_copy_their_string_once(store):
+    store.call(b"SETRANGE", b"k", b"4000000", b"x")
+    fields = [word for at in range(2000) for word in (b"INCRBY", b"u8", b"#%d" % (at % 1000), b"1")]
+    assert quickly(store, b"BITFIELD", b"k", *fields) == b"*2000\r\n" + b":1\r\n" * 1000 + b":2\r\n" * 1000
+    assert store.call(b"GETRANGE", b"k", b"998", b"1001") == b"$4\r\n\2\2\0\0\r\n"
+
+
+def test_many_bit_fields_change_as_in_redis(both: Comparison):
+    chance = random.Random(2)
+    for _ in range(10):
+        fields: list[bytes] = []
+        for _ in range(150):
+            where = (chance.choice([b"u1", b"i5", b"u13", b"i64"]), b"%d" % chance.randrange(50, 900))
+            change = (chance.choice([b"SET", b"INCRBY"]), *where, b"%d" % chance.randrange(5000))
+            fields += (b"OVERFLOW", chance.choice([b"WRAP", b"SAT", b"FAIL"]), *change, b"GET", *where)
+        both.call(b"BITFIELD", b"k", *fields)
+        both.call(b"GET", b"k")
+
+
+def test_sort_refuses_a_result_that_cannot_fit_before_it_builds_it(store):
+    store.call(b"RPUSH", b"list", *numbers(10_000))
+    assert quickly(store, b"SORT", b"list", *[b"GET", b"#"] * 5000) == TOO_LARGE
+    store.max_value_bytes = 100_000
+    store.call(b"SET", b"value:1", b"v" * 100_000)
+    store.call(b"RPUSH", b"ones", *[b"1"] * 10_000)
+    reply = quickly(store, b"SORT", b"ones", b"GET", b"value:*", b"STORE", b"copies", limit_s=0.1)
+    assert reply.startswith(b"-ERR a command, script or transaction changes at most 100000 bytes")
+    assert store.call(b"EXISTS", b"copies") == b":0\r\n"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [(b"KEYS",), (b"SCAN", b"0", b"MATCH"), (b"SSCAN", b"set", b"0", b"MATCH"), (b"FUNCTION", b"LIST", b"LIBRARYNAME")],
+)
+def test_a_pattern_has_a_limit_after_its_plain_beginning(store, command):
+    store.call(b"SADD", b"set", b"member")
+    assert store.call(*command, b"plain" * 2000 + b"*" + b"a" * 4095).startswith(b"*")
+    assert store.call(*command, b"*" + b"a" * 4096).startswith(b"-ERR a pattern has at most 4096 bytes")
+
+
+def test_a_library_is_deleted_in_one_pass(store):
+    for name in (b"a", b"b", b"c"):
+        body = b"for i = 1, 8000 do redis.register_function('%b' .. i, function() return i end) end" % name
+        assert store.call(b"FUNCTION", b"LOAD", b"#!lua name=%b\n%b" % (name, body)) == b"$1\r\n%b\r\n" % name
+    assert quickly(store, b"FUNCTION", b"DELETE", b"b") == b"+OK\r\n"
+    assert store.call(b"FUNCTION", b"STATS").endswith(b"functions_count\r\n:16000\r\n")
+    assert store.call(b"FCALL", b"c1", b"0") == b":1\r\n"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        b"local t = {} for i = 1, 60 do t = {t, t} end return t",
+        b"local t = {} for i = 1, 60 do t = {map = {a = t, b = t}} end return t",
+        b"local t = ('x'):rep(3e7) for i = 1, 900 do t = {map = {a = t}} end return t",
+    ],
+)
+def test_a_result_that_takes_too_long_to_convert_ends_its_script(store, script):
+    assert quickly(store, b"EVAL", script, b"0", limit_s=2) == LATE
+    assert store.call(b"EVAL", b"return {1, {2}}", b"0") == b"*2\r\n:1\r\n*1\r\n:2\r\n"
+
+
+def test_a_library_cannot_match_a_pattern_without_end_while_it_loads(store):
+    library = b"#!lua name=slow\nlocal found = ('a'):rep(60):find(('a*'):rep(30) .. 'b')"
+    assert b"FUNCTION LOAD timeout" in quickly(store, b"FUNCTION", b"LOAD", library, limit_s=2)
+
+
+def test_table_insert_refuses_to_move_billions_of_slots(store):
+    reply = quickly(store, b"EVAL", b"table.insert({}, -2e9, 1)", b"0")
+    assert b"bad argument #2 to 'insert' (position out of bounds)" in reply
+    usual = b"local t = {} for i = 1, 1e5 do table.insert(t, i) end table.insert(t, 1, 7) return {#t, t[1], t[2]}"
+    assert store.call(b"EVAL", usual, b"0") == b"*3\r\n:100001\r\n:7\r\n:1\r\n"
