@@ -47,6 +47,7 @@ TYPES = {
     **dict.fromkeys(("CONTAINS", "NOT_CONTAINS", "IN"), SCALARS),
     "BEGINS_WITH": frozenset({"S", "B"}),
 }
+MAX_CONDITIONS = 1000  # of a filter, which tests each item of a page with all of them
 START = "One or more parameter values were invalid: "
 
 
@@ -66,6 +67,8 @@ class Values(Substitutions):
 
 def condition(conditions: Mapping[str, OldCondition], operator: str | None, values: Values) -> Condition | None:
     """The tree of a QueryFilter, a ScanFilter or KeyConditions."""
+    if len(conditions) > MAX_CONDITIONS:
+        raise invalid(f"{START}A filter has at most {MAX_CONDITIONS} conditions, and this one has {len(conditions)}")
     return joined(
         [
             comparison(name, one.comparison_operator, one.attribute_value_list or [], values)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from tenure.adapters.dynamodb import values
 from tenure.adapters.dynamodb.errors import condition_failed, invalid
+from tenure.adapters.dynamodb.expressions.updates import item_too_large
 from tenure.adapters.dynamodb.schema import find_table
 from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size
@@ -137,6 +138,6 @@ class UpdateWithin(ItemWrite):
             return None
         new = self.update.applied(old, self.key)
         if item_size(new) > MAX_ITEM_BYTES:
-            raise invalid("Item size to update has exceeded the maximum allowed size")
+            raise item_too_large()
         table.check_index_keys(new, old)
         return new

@@ -55,6 +55,11 @@ def ordered(value: Value) -> tuple[str, Any] | None:
     return None
 
 
+def shortened(binary: Value, other: Value) -> Value:
+    """As much of a binary as a comparison with `other` needs. A request's large value is not decoded for every item."""
+    return {"B": binary["B"][: len(other["B"]) + 4]}
+
+
 def bind(which: str, tree: Condition, substitutions: Substitutions) -> Judge:
     """Return the predicate for `tree`. `which` names the request parameter, for errors."""
     if isinstance(tree, syntax.Test):
@@ -187,6 +192,8 @@ class TestBinder:
             one, other = left(item), right(item)
             if one is None or other is None or one.keys() != other.keys():
                 return False
+            if "B" in one:
+                one, other = shortened(one, other), shortened(other, one)
             low, high = ordered(one), ordered(other)
             return low is not None and high is not None and holds(low[1], high[1])
 
@@ -219,6 +226,8 @@ class TestBinder:
                 return False
             if not value.keys() == lowest.keys() == highest.keys():
                 return False
+            if "B" in value:
+                lowest, highest = shortened(lowest, value), shortened(highest, value)
             here, low, high = ordered(value), ordered(lowest), ordered(highest)
             return here is not None and low is not None and high is not None and low[1] <= here[1] <= high[1]
 
@@ -281,7 +290,9 @@ def begins_with(value: Value | None, opening: Value | None) -> bool:
         return False
     if "S" in value:
         return bool(value["S"].startswith(opening["S"]))
-    return "B" in value and a2b_base64(value["B"]).startswith(a2b_base64(opening["B"]))
+    return "B" in value and a2b_base64(shortened(value, opening)["B"]).startswith(
+        a2b_base64(shortened(opening, value)["B"])
+    )
 
 
 def contains(value: Value | None, sought: Value | None) -> bool:
@@ -294,5 +305,5 @@ def contains(value: Value | None, sought: Value | None) -> bool:
     if kind == "S":
         return "S" in sought and sought["S"] in content
     if kind == "B":
-        return "B" in sought and a2b_base64(sought["B"]) in a2b_base64(content)
+        return "B" in sought and a2b_base64(shortened(sought, value)["B"]) in a2b_base64(content)
     return len(kind) == 2 and kind[1] == "S" and sought.get(kind[0]) in content

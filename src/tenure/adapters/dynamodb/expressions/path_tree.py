@@ -17,6 +17,8 @@ __all__ = ["Branch", "Places", "found", "project"]
 
 T = TypeVar("T")
 
+FEW_NAMES = 64
+
 
 class Branch(Generic[T]):
     """A node of the tree. Each path ends in a leaf."""
@@ -87,7 +89,10 @@ def found(item: Item, place: Place) -> Value | None:
 def project(item: Item, branch: Branch[T]) -> Item:
     """Return the parts of an item that the paths select, inside their parents. Missing parts are left out."""
     chosen: Item = {}
-    for name, inner in branch.branches.items():
+    branches = branch.branches
+    if len(branches) > len(item) + FEW_NAMES:  # AttributesToGet may list any number
+        branches = {name: branches[name] for name in item if name in branches}
+    for name, inner in branches.items():
         value = item.get(name)  # type: ignore[arg-type]
         picked = None if value is None else part_of(value, inner)
         if picked is not None:

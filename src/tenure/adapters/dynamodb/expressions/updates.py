@@ -15,7 +15,7 @@ from tenure.adapters.dynamodb.expressions.conditions import kind_of
 from tenure.adapters.dynamodb.expressions.lexer import complaint
 from tenure.adapters.dynamodb.expressions.path_tree import Branch, Places, found, project
 from tenure.adapters.dynamodb.expressions.syntax import Call, Placeholder
-from tenure.adapters.dynamodb.values import Item, Value
+from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, Item, Value, value_size
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,12 +23,13 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import Place, Substitutions
     from tenure.adapters.dynamodb.expressions.syntax import Action, Operand
 
-__all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "wrong_type"]
+__all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large", "wrong_type"]
 
 # Computes a path's new value from the old item and the current value. None removes it.
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
+FEW_CHANGES = 8  # the values of more are measured one by one
 ATTRIBUTE_UPDATES = "AttributeUpdates"  # the legacy parameter that UpdateExpression replaced
 
 
@@ -37,6 +38,28 @@ class Change(NamedTuple):
 
     section: str
     make: Maker
+
+
+class Allowance:
+    """The size that the new values of one update may still take.
+
+    Each change may copy the same large value. Measuring only the finished item would cost hundreds of times its limit.
+    """
+
+    def __init__(self) -> None:
+        self.left = MAX_ITEM_BYTES
+
+    def charging(self, change: Change) -> Change:
+        """The same change, but it refuses a value that does not fit any more."""
+
+        def make(old: Item, current: Value | None) -> Value | None:
+            value = change.make(old, current)
+            self.left -= 0 if value is None else value_size(value)
+            if self.left < 0:
+                raise item_too_large()
+            return value
+
+        return Change(change.section, make)
 
 
 class Update:
@@ -62,13 +85,14 @@ class Update:
 
     def applied(self, item: Item | None, key: Item) -> Item:
         """Return the updated item. If there was none, create one with `key`."""
-        if item is not None:
+        allowance = Allowance() if len(self.changes) > FEW_CHANGES else None
+        if item is not None and allowance is None:
             return changed(item, self.places.root, item)
-        creating: Places[Change] = Places(self.which)  # a new item has nothing to remove, which is no error
+        places: Places[Change] = Places(self.which)
         for place, change in self.changes:
-            if change.section in {"SET", "ADD"}:
-                creating.plant(place, change)
-        return {**key, **changed({}, creating.root, {})}
+            if item is not None or change.section in {"SET", "ADD"}:  # a new item has nothing to remove
+                places.plant(place, change if allowance is None else allowance.charging(change))
+        return {**key, **changed({}, places.root, {})} if item is None else changed(item, places.root, item)
 
     def touched(self, item: Item) -> Item:
         """Return the parts of an item, old or new, that the update changes."""
@@ -114,6 +138,11 @@ def place_in_list(part: str | int) -> int:
     if isinstance(part, str):
         raise wrong_path()
     return part
+
+
+def item_too_large() -> Exception:
+    """The error for an update whose result is above the size limit."""
+    return invalid("Item size to update has exceeded the maximum allowed size")
 
 
 def wrong_path() -> Exception:
