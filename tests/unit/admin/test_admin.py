@@ -123,6 +123,13 @@ def test_other_paths_and_methods_are_refused(server):
     assert fetch(server, "/status", "PUT")[0] == 501
 
 
+@pytest.mark.parametrize(("beginning", "status"), [(b"GET /", b"414"), (b"GET / HTTP/1.1\r\nlong: ", b"431")])
+def test_a_line_is_refused_before_it_ends(server, beginning, status):
+    with socket.create_connection((server.host, server.port), timeout=10) as client:
+        client.sendall(beginning + b"x" * (65_537 - len(beginning.rpartition(b"\n")[2])))
+        assert client.recv(100).split()[1] == status
+
+
 def test_metrics_are_prometheus_text(server):
     code, body = fetch(server, "/metrics")
     assert code == 200

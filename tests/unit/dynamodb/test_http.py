@@ -173,6 +173,32 @@ def test_what_is_no_http_is_refused(server, nonsense):
         assert client.recv(1000) == b""
 
 
+@pytest.mark.parametrize(
+    "beginning",
+    [
+        b"GET /?",
+        b"POST / HTTP/1.1\r\nlong-",
+        b"POST / HTTP/1.1\r\nlong: ",
+        b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n1;extension=",
+        b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n0\r\nlong: ",
+    ],
+    ids=["url", "name", "value", "chunk", "trailer"],
+)
+def test_a_line_is_refused_before_it_ends(server, beginning):
+    with socket.create_connection((server.host, server.port), timeout=10) as client, client.makefile("rb") as answer:
+        client.sendall(beginning + b"x" * 600_000)
+        text = answer.read()
+    assert text.startswith(b"HTTP/1.1 400 ")
+    assert b"at most 65536 bytes" in text
+
+
+def test_only_the_head_counts_against_its_limit(server):
+    body = b"{" + b" " * 1_000_000 + b"}"
+    pieces = (body[at : at + 50] for at in range(0, len(body), 50))
+    for sent in (body, pieces):
+        assert ask(server, body=sent, headers={"long": "x" * 60_000})[0] == 200
+
+
 def test_requests_sent_together_are_answered_in_order(server):
     requests = b"".join(
         b"POST / HTTP/1.1\r\nhost: a\r\nx-amz-target: DynamoDB_20120810.%s\r\ncontent-length: 2\r\n\r\n{}" % target

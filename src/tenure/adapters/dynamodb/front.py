@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.service import Service
     from tenure.adapters.dynamodb.signature import Verifier
 
-__all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "too_large", "too_much"]
+__all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "head_too_large", "too_large", "too_much"]
 
 Headers: TypeAlias = "Mapping[bytes, bytes]"  # by their names in lower case
 
@@ -122,6 +122,12 @@ def too_large() -> Response:
     """The response to a body over the size limit."""
     error = ApiError("RequestEntityTooLarge", "Request body is too large", status=413)
     return finished(refusal(error), {})
+
+
+def head_too_large(limit_bytes: int) -> Response:
+    """The response to a URL, headers or trailers over the size limit."""
+    message = f"The URL and the headers of a request have at most {limit_bytes} bytes together: send shorter ones"
+    return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 
 
 def too_much() -> Response:

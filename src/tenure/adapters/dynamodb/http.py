@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 import httptools
 
-from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Response, too_large, too_much
+from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Response, head_too_large, too_large, too_much
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -87,12 +87,12 @@ class Connection(asyncio.Protocol):
         self.url = b""
         self.headers: dict[bytes, bytes] = {}
         self.head_bytes = 0
-        self.body: list[bytes] = []
-        self.body_bytes = 0
+        self.unreported_bytes = 0  # since the parser last reported a header or a part of the body
+        self.body = bytearray()
 
     def forget(self) -> None:
         """Drop buffered requests that are not being answered."""
-        self.clients.held_bytes -= self.body_bytes + sum(len(request.body) for request in self.waiting)
+        self.clients.held_bytes -= len(self.body) + sum(len(request.body) for request in self.waiting)
         self.waiting.clear()
         self.begin()
 
@@ -125,11 +125,14 @@ class Connection(asyncio.Protocol):
             return
         if not self.reading and self.answering is None and self.answer_at_once(data):
             return
+        self.unreported_bytes += len(data)
         try:
             self.parser.feed_data(data)
         except httptools.HttpParserError:
             if not self.closing:
                 self.refuse(BAD_REQUEST)
+        if self.unreported_bytes > MAX_HEAD_BYTES and not self.closing:  # the parser collects a header without a limit
+            self.refuse(head_too_large(MAX_HEAD_BYTES))
 
     def answer_at_once(self, data: bytes) -> bool:
         """Try the GetItem fast path, if no earlier request is pending. Returns whether it answered."""
@@ -151,13 +154,20 @@ class Connection(asyncio.Protocol):
     def on_url(self, url: bytes) -> None:
         """A part of the path."""
         self.url += url
-        self.head_bytes += len(url)
+        self.count_head(len(url))
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """A header."""
+        """A header, or a trailer."""
         self.headers[name.lower()] = value
-        self.head_bytes += len(name) + len(value)
+        self.unreported_bytes = 0
+        self.count_head(len(name) + len(value))
+
+    def count_head(self, size: int) -> None:
+        """Refuse the request, and stop the parser, once its URL, headers and trailers are too large."""
+        self.head_bytes += size
         if self.head_bytes > MAX_HEAD_BYTES:
+            if not self.closing:
+                self.refuse(head_too_large(MAX_HEAD_BYTES))
             raise ValueError("the head of the request is too large")
 
     def on_headers_complete(self) -> None:
@@ -172,10 +182,10 @@ class Connection(asyncio.Protocol):
         """A part of the body."""
         if self.closing:
             return
-        self.body_bytes += len(part)
+        self.unreported_bytes = 0
         self.clients.held_bytes += len(part)
-        self.body.append(part)
-        if self.body_bytes > MAX_BODY_BYTES:
+        self.body += part
+        if len(self.body) > MAX_BODY_BYTES:
             self.refuse(too_large())
         elif self.clients.held_bytes > MAX_HELD_BYTES:
             self.refuse(too_much())
@@ -189,7 +199,7 @@ class Connection(asyncio.Protocol):
             self.parser.get_method().decode("latin-1"),
             self.url.decode("latin-1"),
             self.headers,
-            self.body[0] if len(self.body) == 1 else b"".join(self.body),
+            bytes(self.body),
             self.parser.should_keep_alive(),
         )
         self.begin()
