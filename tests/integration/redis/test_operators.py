@@ -161,3 +161,17 @@ def test_what_a_client_wanted_that_has_gone_during_a_pause_is_not_done(one: Memb
         time.sleep(0.3)
         assert operator.call("CLIENT", "UNPAUSE") == Status(b"OK")
         assert late.reply() == 1
+
+
+@pytest.mark.parametrize("by_address", [False, True])
+def test_a_client_that_kills_itself_gets_the_reply_first(one: Member, by_address: bool) -> None:
+    with Wire(one.port) as wire, Wire(one.port) as other:
+        assert other.call("PING") == Status(b"PONG")
+        own = "{}:{}".format(*wire.socket.getsockname())
+        kill = f"CLIENT KILL {own}" if by_address else "CLIENT KILL TYPE normal SKIPME no"
+        wire.pipeline(f"SET before 1; {kill}; SET after 1")
+        assert [wire.reply(), wire.reply()] == [Status(b"OK"), Status(b"OK") if by_address else 2]
+        with pytest.raises(EOFError):
+            wire.reply()
+    with Wire(one.port) as wire:
+        assert wire.call("MGET", "before", "after") == [b"1", None]

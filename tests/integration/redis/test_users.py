@@ -317,6 +317,15 @@ def test_clients_are_closed_by_the_name_of_their_user(users: Cluster) -> None:
         assert admin.call("PING") == Status(b"PONG")
 
 
+@pytest.mark.parametrize("at", ["leader", "follower"])
+def test_a_user_that_deletes_itself_gets_the_reply_first(users: Cluster, at: str) -> None:
+    port = getattr(users, at)().port
+    change(port, "bob", "on", ">secret", "+@all")
+    with entered(port, "bob") as wire:
+        assert wire.call("ACL", "DELUSER", "bob") == 1
+        wait_until(lambda: is_closed(wire))
+
+
 def test_a_user_with_limited_rights_can_kill_a_script(users: Cluster) -> None:
     change(users.leader().port, "alice", "+@all", "-flushall", "~*")
     with entered(users.leader().port) as busy, entered(users.follower().port) as other:

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcmp, memset
+from libc.string cimport memcmp, memset, strncmp
 
 from tenure._core.applied_index cimport applied_load
 from tenure._redis.commands.pubsub cimport TO_KEY, TO_PATTERN
@@ -119,10 +119,14 @@ cdef bint may_listen_on(const Client* c) noexcept nogil:
 
 
 cdef void send_away(ClientSide* s, Client* c) noexcept nogil:
-    """Close the client, and cancel its blocked command."""
+    """Close the client, and cancel its blocked command. One that has changed its own user gets that reply first."""
     if c.blocked:
         op_abandon(c.last)
-    end_client(s, c)
+    if c.ops == 1 and c.last.command != NULL and strncmp(c.last.command.name, b"acl", 3) == 0:
+        c.closing = True
+        c.request_waits = False
+    else:
+        end_client(s, c)
 
 
 cdef void recheck_user(ClientSide* s, Client* c, Key users) noexcept nogil:

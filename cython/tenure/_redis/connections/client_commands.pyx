@@ -187,6 +187,9 @@ cdef void visit_side(ClientSide* s, Op* op) noexcept nogil:
             continue
         if op.errand == ERRAND_LIST:
             put_client(&op.reply, c)            # without memory the list is short
+        elif op.errand == ERRAND_KILL and c.id == op.number:
+            c.closing = True                    # the caller gets its reply first
+            c.request_waits = False             # ... and its later commands are dropped
         elif op.errand == ERRAND_KILL:
             end_client(s, c)
         elif not c.blocked:
