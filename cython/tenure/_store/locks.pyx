@@ -5,7 +5,7 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
-from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_withdraw
+from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.deduplication cimport SESSION_MS, is_padded
 from tenure._store.effects cimport drop_key, key_find, put_string, set_end
@@ -28,23 +28,31 @@ cdef struct Held:
     uint64_t holder
 
 
-cdef inline Key note_of(const uint64_t* holder) noexcept nogil:
-    """The note that identifies a holder's blocked requests."""
-    cdef Key note
-    note.bytes = <const char*>holder
-    note.size = sizeof(holder[0])
-    return note
+cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
+    cdef Key key
+    memcpy(into, b"took", 4)
+    memcpy(into + 4, &holder, sizeof(holder))
+    key.bytes = into
+    key.size = ANSWER_KEY_BYTES
+    return key
 
 
 cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t patience_ms) noexcept nogil:
-    """An EvaluationCode; EVALUATION_DONE: it has waited long enough."""
+    """An EvaluationCode; EVALUATION_DONE: it has waited long enough.
+
+    The lock's key wakes a request only while the lock is free. The holder's key wakes the copies of one request.
+    """
+    cdef char name[ANSWER_KEY_BYTES]
+    cdef Key keys[2]
     cdef const Waiter* waited = blocked_named(&s.head.blocked, ticket)
     cdef int64_t until_ms = s.head.now_ms + <int64_t>patience_ms if patience_ms < LONGEST_MS else INT64_MAX
     if patience_ms == 0 or (waited != NULL and s.head.blocked.over):
         return EVALUATION_DONE
     if waited != NULL:
         until_ms = waited.until_ms
-    if blocked_add(&s.head.blocked, ticket, until_ms, True, OWN_DATABASE, &key, 1, note_of(&holder)):
+    keys[0] = key
+    keys[1] = answer_key(holder, name)
+    if blocked_add(&s.head.blocked, ticket, until_ms, True, OWN_DATABASE, keys, 2, key):
         return EVALUATION_BLOCKED
     return EVALUATION_NO_MEMORY
 
@@ -55,22 +63,15 @@ cdef bint was_withdrawn(Store* s, uint64_t ticket) noexcept nogil:
 
 
 cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, uint64_t* token) noexcept nogil:
+    cdef char name[ANSWER_KEY_BYTES]
     cdef Held held
     cdef Key value
+    blocked_touch(&s.head.blocked, OWN_DATABASE, answer_key(holder, name))
     held.holder = holder
     held.token = token[0] = s.versions.head.version + (not s.head.begun)       # the version of this atomic write
     value.bytes = <const char*>&held
     value.size = sizeof(held)
     return put_string(&s.head, OWN_DATABASE, key, end_ms, value)
-
-
-cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
-    cdef Key key
-    memcpy(into, b"took", 4)
-    memcpy(into + 4, &holder, sizeof(holder))
-    key.bytes = into
-    key.size = ANSWER_KEY_BYTES
-    return key
 
 
 cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token) noexcept nogil:
@@ -93,6 +94,7 @@ cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token) noexcept nogil:
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef char name[MOST_NAME + 4]
+    cdef char holder_name[ANSWER_KEY_BYTES]
     cdef uint64_t kind, holder, ttl_ms, patience_ms, token = 0
     cdef int64_t end_ms
     cdef const Item* item
@@ -130,8 +132,8 @@ cdef int evaluate_lock(
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
-    if kind == LOCK_GIVE_BACK:
-        blocked_withdraw(&s.head.blocked, OWN_DATABASE, key, note_of(&holder))      # it may have asked on another connection
+    if kind == LOCK_GIVE_BACK:                  # it may have asked on another connection
+        blocked_withdraw(&s.head.blocked, OWN_DATABASE, answer_key(holder, holder_name), key)
     if kind == LOCK_TAKE and was_withdrawn(s, ticket):
         pass
     elif item == NULL and kind == LOCK_TAKE:

@@ -32,7 +32,7 @@ from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport (
     Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
 )
-from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.node cimport BY_KEY, DATABASES, OWN_DATABASE, Item, Key, Root, item_key
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
@@ -255,6 +255,12 @@ cdef bint finds_something(const Store* s, const WaitedKey* one) noexcept nogil:
         s.versions.base, &s.versions.head, waiter.database, waiter.keys[one.which]) != NULL
 
 
+cdef bint lock_is_held(const Store* s, const WaitedKey* one) noexcept nogil:
+    """Whether it waits in the queue of a lock that has a holder, so that none of that queue can get it (locks.pyx)."""
+    return one.waiter.database == OWN_DATABASE and one.which == 0 and key_find(
+        s.versions.base, &s.versions.head, OWN_DATABASE, one.waiter.keys[0]) != NULL
+
+
 cdef uint64_t machine_woken(void* self, int64_t now_ms) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef BlockedRequests* blocked = &s.head.blocked
@@ -264,7 +270,9 @@ cdef uint64_t machine_woken(void* self, int64_t now_ms) noexcept nogil:
         one = blocked_signalled(blocked)
         if one == NULL:
             return blocked_name_late(blocked, now_ms)
-        if finds_something(s, one):
+        if lock_is_held(s, one):
+            blocked_drop(blocked)
+        elif finds_something(s, one):
             ticket = blocked_name(blocked, one)
         elif blocked.even_gone == 0 and one.waiter.id == 0:
             blocked_drop(blocked)

@@ -302,6 +302,52 @@ def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
     assert served == list(range(6))
 
 
+def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
+    async def first_turns_s(store, waiters):
+        served, last_turn = [], asyncio.Event()
+
+        async def take(number):
+            async with store.aio.lock("busy", ttl=600):
+                served.append(number)
+                if len(served) == 50:
+                    last_turn.set()
+                    await asyncio.Event().wait()
+
+        async with store.aio.lock("busy", ttl=600):
+            tasks = [asyncio.create_task(take(number)) for number in range(waiters)]
+            await asyncio.to_thread(until, lambda: store.engine.status().counters["waiting"] == waiters)
+            before = time.process_time()
+        await last_turn.wait()
+        spent_s = time.process_time() - before
+        assert served == list(range(50))
+        for task in reversed(tasks):
+            task.cancel()
+        await asyncio.wait(tasks)
+        return spent_s
+
+    with tenure.open(tmp_path) as store:
+        short_s, long_s = (asyncio.run(first_turns_s(store, waiters)) for waiters in (60, 2000))
+    took_less(long_s, 4 * short_s)
+
+
+def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(cluster):
+    where = dialled("address", cluster.leader.engine.redis_address)
+    until(lambda: waiting(cluster) == 0)
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
+        answers = []
+        with cluster.leader.lock("copied", ttl=TTL_S):
+            for holder in (5, 6, 5):
+                link = stack.enter_context(contextlib.closing(Connection(where, None, None, SOON_S)))
+                take = encode(TAKE, b"copied", holder, 60_000, FOR_EVER_MS)
+                answers.append(pool.submit(link.ask, [b"TENURE.TAKE", take], SOON_S))
+                until(lambda: waiting(cluster) == len(answers))
+        token = decode(answers[0].result())
+        assert decode(answers[2].result()) == token > 0
+        assert not answers[1].done()
+        link.ask([b"TENURE.CALL", encode(GIVE_BACK, b"copied", 5)], SOON_S)
+        assert decode(answers[1].result()) > token
+
+
 def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
     with tenure.connect(follower(cluster)) as holder, ThreadPoolExecutor(1) as pool:
         with holder.lock("nightly", ttl=TTL_S):
