@@ -6,7 +6,9 @@ leader validates. Neither class waits, and neither is thread-safe.
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from heapq import merge
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from tenure.coordinator.encoding import transaction
@@ -55,13 +57,15 @@ class Instant:
 class Draft(Instant):
     """A transaction that is being written: its reads see its own writes."""
 
-    __slots__ = ("_keys", "_ranges", "_writes")
+    __slots__ = ("_emptied", "_keys", "_ordered", "_ranges", "_writes")
 
     def __init__(self, state: HeldState, database: int = 0) -> None:
         super().__init__(state, database)
         self._keys: dict[bytes, bool] = {}
         self._ranges: list[tuple[bytes, bytes | None]] = []
         self._writes: dict[bytes, tuple[bytes, int] | None] = {}
+        self._ordered: list[tuple[bytes, int]] = []  # written keys, each with its position in `_writes`
+        self._emptied: tuple[bytes, bytes | None] | None = None  # a range in which all keys were deleted
 
     def get(self, key: bytes) -> bytes | None:
         """The value of `key` as it will be, or None."""
@@ -77,26 +81,64 @@ class Draft(Instant):
         self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values including this transaction's writes. Writes made during the iteration may be left out."""
-        own = sorted((key for key in self._writes if first <= key and (end is None or key < end)), reverse=backwards)
-        stored = super().items(first, end, backwards=backwards)
+        low, high = self._without_emptied(first, end, backwards=backwards)
+        own = self._written_keys(low, high, backwards=backwards)
+        stored = super().items(low, high, backwards=backwards)
         place = len(self._ranges)
         self._ranges.append((first, first))
-        last = None
+        last, only_deleted = None, True
         for key, value in merge(stored, ((key, b"") for key in own), key=lambda pair: pair[0], reverse=backwards):
             if key == last:
                 continue
             last = key
             # Only the keys that were yielded count as read, so changes beyond them cause no conflict.
             self._ranges[place] = (key, end) if backwards else (first, key + b"\0")
-            if key not in self._writes:
-                yield key, value
-            elif (written := self._writes[key]) is not None:
+            if (written := self._writes.get(key, (value, 0))) is not None:
+                only_deleted = False
                 yield key, written[0]
+            elif only_deleted:
+                self._emptied = self._ranges[place]
         self._ranges[place] = (first, end)
+
+    def _without_emptied(self, first: bytes, end: bytes | None, *, backwards: bool) -> tuple[bytes, bytes | None]:
+        """Leave out the deleted keys at the start of a listing. Draining a queue would pass them again and again."""
+        if self._emptied is not None:
+            low, high = self._emptied
+            if backwards and (high is None or (end is not None and end <= high)):
+                return first, low if end is None else min(low, end)
+            if not backwards and high is not None and low <= first:
+                return max(first, high), end
+        return first, end
+
+    def _written_keys(self, first: bytes, end: bytes | None, *, backwards: bool) -> Iterator[bytes]:
+        """The keys in this range that are written by now, in order."""
+        ordered, count = self._ordered, len(self._writes)
+        fresh = zip(islice(reversed(self._writes), count - len(ordered)), range(count - 1, -1, -1), strict=False)
+        if count > 2 * len(ordered):
+            ordered.extend(fresh)
+            ordered.sort()
+        else:
+            for entry in fresh:
+                insort(ordered, entry)
+        while True:  # each key is searched anew, because a listing inside this one may insert keys
+            if backwards:
+                at = (len(ordered) if end is None else bisect_left(ordered, (end,))) - 1
+            else:
+                at = bisect_left(ordered, (first,))
+            if not 0 <= at < len(ordered):
+                return
+            key, position = ordered[at]
+            if key < first or (end is not None and key >= end):
+                return
+            if position < count:
+                yield key
+            first, end = (first, key) if backwards else (key + b"\0", end)
 
     def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
         """Set `key`, with a TTL of `ttl_ms` milliseconds from the commit; 0: no TTL."""
         self._writes[key] = (value, ttl_ms)
+        if (emptied := self._emptied) and emptied[0] <= key and (emptied[1] is None or key < emptied[1]):
+            self._emptied = None
 
     def delete(self, key: bytes) -> None:
         """Drop `key`; one that is not there is fine."""

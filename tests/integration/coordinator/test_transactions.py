@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.slowness import took_less
 
 from tenure.coordinator.adapter_store import StoreSpace
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
@@ -285,3 +286,72 @@ def test_a_space_for_adapters_is_apart_from_what_redis_clients_reach(cluster):
 
     asyncio.run(use())
     assert cluster.leader.get("Cnext") is None
+
+
+# ----------------------------------------------------------------------------------------- listings among many writes
+
+
+def test_a_listing_costs_the_same_after_many_writes(store):
+    def listings_s(transaction):
+        before = time.thread_time()
+        for number in range(500):
+            transaction[f"new/{number}"] = b""
+            assert list(transaction.items(f"new/{number}", limit=1)) == [(b"new/%d" % number, b"")]
+        return time.thread_time() - before
+
+    with store.transaction() as transaction:
+        alone_s = listings_s(transaction)
+        for number in range(10_000):
+            transaction.delete(f"old/{number}")
+        took_less(listings_s(transaction), 10 * alone_s)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_draining_a_queue_does_not_pass_the_deleted_keys_again(store, reverse):
+    keys = [b"job/%04d" % number for number in range(3000)]
+    store.set_many(dict.fromkeys(keys, b""))
+    taken, times = [], [time.thread_time()]
+    with store.transaction() as transaction:
+        while found := list(transaction.items("job/", limit=1, reverse=reverse)):
+            taken.append(found[0][0])
+            transaction.delete(taken[-1])
+            times.append(time.thread_time())
+        transaction["job/1500"] = b"again"
+        assert list(transaction.items("job/", reverse=reverse)) == [(b"job/1500", b"again")]
+    assert taken == sorted(keys, reverse=reverse)
+    took_less(times[-1] - times[-301], 4 * (times[300] - times[0]))
+
+
+def test_a_key_that_arrives_among_drained_ones_is_a_conflict(store):
+    store.set_many({"job/1": b"", "job/3": b"", "job/5": b""})
+
+    def drain():
+        with store.transaction() as transaction:
+            for _ in range(3):
+                transaction.delete(next(iter(transaction.items("job/")))[0])
+            store["job/2"] = b""
+
+    with pytest.raises(Conflict):
+        drain()
+
+
+def test_listings_between_writes_and_inside_each_other_show_the_writes_so_far(store):
+    chance, model = random.Random(3), {b"%02d" % number: b"stored" for number in range(0, 100, 3)}
+    store.set_many(model)
+    with store.transaction() as transaction:
+        for step in range(200):
+            for key in (b"%02d" % number for number in chance.sample(range(100), chance.choice([0, 1, 9]))):
+                if step % 3:
+                    transaction[key] = model[key] = b"%d" % step
+                else:
+                    transaction.delete(key)
+                    model.pop(key, None)
+            start, stop = sorted(b"%02d" % number for number in chance.sample(range(100), 2))
+            wanted = sorted((pair for pair in model.items() if start <= pair[0] < stop), reverse=step % 2 == 1)
+            assert list(transaction.items(start=start, stop=stop, reverse=step % 2 == 1)) == wanted
+        seen = []
+        for key, value in transaction.items():
+            seen.append((key, value))
+            transaction[key + b"+"] = b""
+            assert len(list(transaction.items(key))) == 2
+        assert seen == sorted(model.items())
