@@ -25,7 +25,26 @@ cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
 
 
 cdef extern from "<sys/mman.h>" nogil:
+    const int MADV_DONTDUMP
     int madvise(void* begin, size_t bytes, int advice) noexcept
+
+
+cdef extern from * nogil:
+    """
+    #include <sys/mman.h>
+    #include <sys/syscall.h>
+    static thread_local uint32_t shared_slabs = 0;
+    // By system calls, because a sanitizer's mmap would prepare shadow memory for all of it.
+    static inline bool has_addresses(size_t bytes) {
+        const long flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
+        const long at = syscall(SYS_mmap, 0L, bytes, long{PROT_NONE}, flags, -1L, 0L);
+        return at != -1 && syscall(SYS_munmap, at, bytes) == 0;
+    }
+    static inline void set_relaxed(uint64_t* word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_RELAXED); }
+    """
+    uint32_t shared_slabs           # of each region that this thread makes in `with_shared_addresses`; else 0
+    bint has_addresses(size_t bytes) noexcept
+    void set_relaxed(uint64_t* word, uint64_t value) noexcept       # relaxed: other threads read `in_use` as a statistic
 
 
 cdef enum:
@@ -205,7 +224,7 @@ cdef void* take_slabs(Space* s, uint64_t bytes) noexcept nogil:
     cdef uint32_t first = take_emptied_run(s, count)
     if first == 0:
         first = find_slabs(s.region, count, 0)
-    s.in_use += <uint64_t>count * SLAB_BYTES
+    set_relaxed(&s.in_use, s.in_use + <uint64_t>count * SLAB_BYTES)
     block_taken(s.base + <uint64_t>first * SLAB_BYTES, <uint64_t>count * SLAB_BYTES)
     return s.base + <uint64_t>first * SLAB_BYTES
 
@@ -243,7 +262,7 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
     if number == 0:
         number = begin_slab(s, size)
     slab = &s.slabs[number]
-    s.in_use += room
+    set_relaxed(&s.in_use, s.in_use + room)
     slab.used += 1
     if slab.free:
         block = <char*>space_at(s.base, slab.free)
@@ -268,14 +287,14 @@ cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
     cdef uint32_t i
     s.given += 1
     if bytes > LARGEST_SHARED:
-        s.in_use -= <uint64_t>slab.used * SLAB_BYTES
+        set_relaxed(&s.in_use, s.in_use - <uint64_t>slab.used * SLAB_BYTES)
         i = slab.used
         while i:
             i -= 1
             empty_slab(s, number + i)
         return
     room = bytes_of(slab.size)
-    s.in_use -= room
+    set_relaxed(&s.in_use, s.in_use - room)
     slab.used -= 1
     if not slab.listed:
         list_slab(s, number)
@@ -295,13 +314,14 @@ cdef Region* region_new(bint shared) noexcept nogil:
     cdef Region* r = <Region*>calloc(1, sizeof(Region))
     if r == NULL:
         return NULL
-    r.slabs_count = MOST_SLABS
+    r.slabs_count = shared_slabs if shared_slabs else <uint32_t>MOST_SLABS
     while r.slabs_count >= FEWEST_SLABS:    # the system may limit the address space, too
         r.base = space_map(<uint64_t>r.slabs_count * SLAB_BYTES, SLAB_BYTES * 2, shared, &r.fd)
         if r.base != NULL:
             break
         r.slabs_count >>= 1
     if r.base != NULL:
+        madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)    # a core dump would fill every hole with memory
         r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
     r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because place 0 is null
     if r.slabs != NULL:
@@ -362,7 +382,7 @@ cdef void space_merge(Space* s, Space* other) noexcept nogil:
             list_slab(s, number)
     while other.emptied:
         empty_slab(s, take_emptied(other))
-    s.in_use += other.in_use
+    set_relaxed(&s.in_use, s.in_use + other.in_use)
     space_free(other)
 
 
@@ -375,3 +395,21 @@ cdef void space_free(Space* s) noexcept nogil:
     else:
         space_tidy(s, s.region.slabs_count)
     free(s)
+
+
+# ------------------------------------------------------------------------------------------------------------ Python
+
+def with_shared_addresses(make, uint32_t count) -> tuple:
+    """Call `make`, which creates one space, `count` times. Together, the spaces take at most half of the free addresses.
+
+    A space alone takes all that it can use. Eight of those exhaust a system with 39-bit addresses.
+    """
+    global shared_slabs
+    cdef uint32_t slabs = MOST_SLABS
+    while count and slabs > FEWEST_SLABS and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
+        slabs >>= 1
+    shared_slabs = slabs
+    try:
+        return tuple([make() for _ in range(count)])
+    finally:
+        shared_slabs = 0

@@ -18,6 +18,7 @@ from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._store.machine import KeyValueMachine
+from tenure._store.space import with_shared_addresses
 from tenure.config import Config, check_listen_address, checked_config, refuse
 from tenure.engine.addresses import dialled, is_unspecified, listening, written
 from tenure.engine.applying import ApplyPump
@@ -503,7 +504,12 @@ def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMac
         raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
         raise refuse("groups", "several groups need the native key-value store")
-    return tuple(KeyValueMachine() for _ in range(groups - 1))
+    try:
+        return with_shared_addresses(KeyValueMachine, groups - 1)
+    except MemoryError:
+        raise MemoryError(
+            f"no memory for {groups} groups: each needs 256 MiB of addresses; use fewer groups, or raise `ulimit -v`"
+        ) from None
 
 
 def reached(members: Mapping[int, str], *, insecure: bool) -> dict[int, tuple[str, int]]:

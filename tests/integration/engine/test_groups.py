@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import time
 from typing import TYPE_CHECKING
@@ -24,13 +23,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 GROUPS = 8
-
-pytestmark = pytest.mark.xfail(
-    os.environ.get("TENURE_SANITIZED") == "thread",
-    reason="each group reserves 64 GiB of addresses, and ThreadSanitizer leaves too few for many groups",
-    raises=MemoryError,
-    strict=False,
-)
 
 
 def eventually(true: Callable[[], bool], limit_s: float = 20.0) -> None:

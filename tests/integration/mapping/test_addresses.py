@@ -1,0 +1,52 @@
+"""The addresses that a store reserves fit into a small address space, and stay out of core dumps."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.integration.cli.processes import environment
+
+from .actors import Attached
+
+GROUPS = """
+import resource, sys
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
+
+resource.setrlimit(resource.RLIMIT_AS, (int(sys.argv[2]) << 30,) * 2)
+known = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}}
+with NativeEngine(KeyValueMachine(), directory=sys.argv[1], groups=int(sys.argv[3]), **known) as engine:
+    last = ShardedCoordinator.over(engine).groups[-1].kv
+    last["key"] = b"v" * 3_000_000
+    print(len(last["key"]))
+"""
+
+
+def is_dumped(pid):
+    """For each mapping of a store in that process, whether a core dump would include it."""
+    found = re.findall(r"memfd:tenure-store.*?VmFlags:(.*?)\n", Path(f"/proc/{pid}/smaps").read_text(), re.DOTALL)
+    return ["dd" not in flags.split() for flags in found]
+
+
+def test_no_process_dumps_the_store(start, holder):
+    attached = start(Attached).attach_to(holder)
+    assert is_dumped(holder.popen.pid) == is_dumped(attached.popen.pid) == [False]
+
+
+def run_groups(directory, addresses_gib, groups):
+    command = [sys.executable, "-c", GROUPS, directory, str(addresses_gib), str(groups)]
+    return subprocess.run(command, capture_output=True, text=True, env=environment(), timeout=60, check=False)
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize(("addresses_gib", "groups"), [(512, 16), (512, 200), (24, 16)])
+def test_groups_share_the_addresses_that_there_are(tmp_path, addresses_gib, groups):
+    ended = run_groups(tmp_path, addresses_gib, groups)
+    assert ended.stdout == "3000000\n", ended.stderr
+
+
+@pytest.mark.uninstrumented
+def test_too_few_addresses_are_named_as_the_cause(tmp_path):
+    assert "no memory for 200 groups: each needs 256 MiB of addresses" in run_groups(tmp_path, 24, 200).stderr
