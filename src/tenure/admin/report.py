@@ -19,6 +19,7 @@ from tenure.admin.contents import count_locks
 from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.sentences import LAPSE_REASONS
+from tenure.engine.full_store import fullest
 from tenure.engine.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, State, healthy
@@ -56,6 +57,10 @@ DISK = {
     "snapshot_bytes": "size of the snapshot files",
     "free_bytes": "free space on the file system of the member's directory",
     "size_bytes": "size of that file system",
+}
+STORE = {
+    "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
+    "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
 }
 FENCES = {
     "hits": "reads that the lease covered",
@@ -157,6 +162,8 @@ class MemberReport:
 
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
         found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
+        if (use := fullest(group.state_machine for group in engine.groups)) is not None:
+            found["store"] = {"used_bytes": use.used_bytes, "limit_bytes": use.limit_bytes}
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
             found["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
@@ -250,6 +257,8 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     for name, value in report.get("memory", {}).items():
         meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
         add(f"memory_{name}", "gauge", meaning, ("", value))
+    for name, value in report.get("store", {}).items():
+        add(f"store_{name}", "gauge", STORE[name], ("", value))
     for name, value in report.get("disk", {}).items():
         add(f"disk_{name}", "gauge", DISK[name], ("", value))
     expiries = [(f'{{file="{escaped(file)}"}}', at) for file, at in report.get("certificates", {}).items()]

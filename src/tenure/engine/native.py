@@ -29,6 +29,7 @@ from tenure.engine.conversion import convert_former
 from tenure.engine.credentials import Credentials
 from tenure.engine.first_release import EarlierCalls
 from tenure.engine.front_ends import HostFacts
+from tenure.engine.full_store import FullStore
 from tenure.engine.greenlets import check_threads, suited
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.lifecycle import Lifecycle
@@ -206,7 +207,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
         follow = following(group, self._membership_status, self._replacer)
         explain = partial(self._redis.explain, self._membership_status.because)
-        events = EventPump(core, lifecycle, follow, further=losses, explain=explain)
+        self._full_store = FullStore(member_id, (state_machine, *further))
+        events = EventPump(core, lifecycle, follow, further=losses, explain=explain, check=self._full_store.check)
 
         most_bytes = config.options()["max_unit_bytes"] if machine is None else config.max_message_bytes
 
@@ -292,7 +294,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     def _notices(self) -> tuple[Notice, ...]:
         clock = clock_notices(self._core.member_id, self.state_machine)
         certificates = certificate_notices(self._core.member_id, self._credentials.expiries)
-        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates)
+        full = self._full_store.notices()
+        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates, *full)
 
     @property
     def port(self) -> int:

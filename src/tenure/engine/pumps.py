@@ -198,16 +198,19 @@ class EventPump(Leadership):
         *,
         further: Sequence[Leadership] = (),
         explain: Callable[[bool], None] = lambda has_leader: None,
+        check: Callable[[], None] = lambda: None,
     ) -> None:
         """`further` has the handlers of the groups after the first, in order.
 
         `explain` is told whether a leader is known, whenever no event has come for half a second.
+        `check` is called then, too.
         """
         super().__init__(core, lifecycle, follow)
         self._host = core
         self._groups = (self, *further)
         self._room = Room(core.member_id)
         self._explain = explain
+        self._check = check
 
     def run(self) -> None:
         """The body of the thread."""
@@ -220,6 +223,7 @@ class EventPump(Leadership):
                 except Exception:
                     logger.exception("an event could not be handled")
             self._room.check()
+            self._check()
             if not self._lifecycle.closing.is_set():
                 self._explain(self._seen[2] != 0)
             if last_round:

@@ -86,8 +86,10 @@ def test_info_has_what_clients_read(shared: Cluster) -> None:
         assert other.info("replication")["role"] == "slave"
         assert (found["maxmemory_policy"], found["arch_bits"], found["cluster_enabled"]) == ("noeviction", 64, 0)
         assert (found["uptime_in_days"], found["loading"]) == (0, 0)
-        assert found["used_memory"] > 1_000_000
-        assert float(found["used_memory_human"].rstrip("M")) == pytest.approx(found["used_memory"] / (1 << 20), rel=0.3)
+        assert found["used_memory_rss"] > 1_000_000
+        assert found["used_memory"] == found["used_memory_dataset"] > 0
+        resident_mib = found["used_memory_rss"] / (1 << 20)
+        assert float(found["used_memory_rss_human"].rstrip("M")) == pytest.approx(resident_mib, rel=0.3)
         for section in ("server", "clients", "memory", "persistence", "stats", "replication", "cluster", "keyspace"):
             assert bytes(wire.call("INFO", section)).lower().startswith(b"# " + section.encode())  # type: ignore[arg-type]
 

@@ -224,13 +224,13 @@ cdef bint put_human(Vec[char]* text, const char* name, int64_t bytes) noexcept n
 
 
 cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
-    """`used_memory` is that of the whole process, while `maxmemory` limits the dataset alone."""
+    """`used_memory` is the store's, because clients compare it with `maxmemory`. The others are the whole process's."""
     cdef int64_t bytes = resident_bytes()
-    cdef int64_t peak = max(bytes, <int64_t>usage_of(RUSAGE_SELF).ru_maxrss * 1024)
     cdef int64_t dataset = <int64_t>f.store.space.in_use       # owned by the loop; an inexact value is fine here
+    cdef int64_t peak = max(bytes, dataset, <int64_t>usage_of(RUSAGE_SELF).ru_maxrss * 1024)
     return (
-        heading(text, b"# Memory\r\n") and put_field(text, b"used_memory", bytes)
-        and put_human(text, b"used_memory_human", bytes) and put_field(text, b"used_memory_rss", bytes)
+        heading(text, b"# Memory\r\n") and put_field(text, b"used_memory", dataset)
+        and put_human(text, b"used_memory_human", dataset) and put_field(text, b"used_memory_rss", bytes)
         and put_human(text, b"used_memory_rss_human", bytes) and put_field(text, b"used_memory_dataset", dataset)
         and put_field(text, b"used_memory_peak", peak) and put_human(text, b"used_memory_peak_human", peak)
         and put_field(text, b"maxmemory", max_memory(f)) and put_human(text, b"maxmemory_human", max_memory(f))

@@ -1,0 +1,18 @@
+"""How much memory a store uses, and how much it may. Any thread."""
+
+from libc.stdint cimport uint64_t
+
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.space cimport SIZES, SLAB_BYTES, Space
+
+
+cdef extern from * nogil:
+    const int RELAXED "__ATOMIC_RELAXED"
+    uint64_t load "__atomic_load_n"(const uint64_t* word, int order) noexcept
+
+
+def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
+    """The bytes in use, the setting `max_memory_bytes`, and the bytes that the store's addresses can hold."""
+    cdef const Space* space = machine.store.space
+    cdef uint64_t slabs = space.region.slabs_count - SIZES      # each size of blocks may have begun one
+    return load(&space.in_use, RELAXED), machine.store.max_bytes, slabs * SLAB_BYTES    # relaxed: a statistic

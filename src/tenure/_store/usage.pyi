@@ -1,0 +1,3 @@
+from tenure._store.machine import KeyValueMachine
+
+def memory_of(machine: KeyValueMachine) -> tuple[int, int, int]: ...
