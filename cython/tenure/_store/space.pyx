@@ -8,6 +8,8 @@ The machine gives memory page by page, each for a fault, unless it is asked for 
 filled a step, so it never has twice the memory that it needs, and small stores stay as small as they are.
 """
 
+import gc
+
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
@@ -406,6 +408,8 @@ def with_shared_addresses(make, uint32_t count) -> tuple:
     """
     global shared_slabs
     cdef uint32_t slabs = MOST_SLABS
+    if count and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
+        gc.collect()                # closed engines keep their addresses until they are collected
     while count and slabs > FEWEST_SLABS and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
         slabs >>= 1
     shared_slabs = slabs

@@ -11,16 +11,21 @@ from tests.integration.cli.processes import environment
 from .actors import Attached
 
 GROUPS = """
-import resource, sys
+import gc, resource, sys
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 
 resource.setrlimit(resource.RLIMIT_AS, (int(sys.argv[2]) << 30,) * 2)
 known = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}}
-with NativeEngine(KeyValueMachine(), directory=sys.argv[1], groups=int(sys.argv[3]), **known) as engine:
-    last = ShardedCoordinator.over(engine).groups[-1].kv
-    last["key"] = b"v" * 3_000_000
-    print(len(last["key"]))
+
+def run():
+    with NativeEngine(KeyValueMachine(), directory=sys.argv[1], groups=int(sys.argv[3]), **known) as engine:
+        last = ShardedCoordinator.over(engine).groups[-1].kv
+        last["key"] = b"v" * 3_000_000
+        return len(last["key"])
+
+gc.disable()
+print(*{run() for _ in range(int(sys.argv[4]))})
 """
 
 
@@ -35,8 +40,8 @@ def test_no_process_dumps_the_store(start, holder):
     assert is_dumped(holder.popen.pid) == is_dumped(attached.popen.pid) == [False]
 
 
-def run_groups(directory, addresses_gib, groups):
-    command = [sys.executable, "-c", GROUPS, directory, str(addresses_gib), str(groups)]
+def run_groups(directory, addresses_gib, groups, times=1):
+    command = [sys.executable, "-c", GROUPS, directory, str(addresses_gib), str(groups), str(times)]
     return subprocess.run(command, capture_output=True, text=True, env=environment(), timeout=60, check=False)
 
 
@@ -44,6 +49,13 @@ def run_groups(directory, addresses_gib, groups):
 @pytest.mark.parametrize(("addresses_gib", "groups"), [(512, 16), (512, 200), (24, 16)])
 def test_groups_share_the_addresses_that_there_are(tmp_path, addresses_gib, groups):
     ended = run_groups(tmp_path, addresses_gib, groups)
+    assert ended.stdout == "3000000\n", ended.stderr
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.long
+def test_closed_engines_leave_their_addresses_to_later_ones(tmp_path):
+    ended = run_groups(tmp_path, 512, 16, times=12)
     assert ended.stdout == "3000000\n", ended.stderr
 
 
