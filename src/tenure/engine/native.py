@@ -18,6 +18,7 @@ from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._store.machine import KeyValueMachine
+from tenure._store.space import with_shared_addresses
 from tenure.config import Config, check_listen_address, checked_config, refuse
 from tenure.engine.addresses import dialled, is_unspecified, listening, written
 from tenure.engine.applying import ApplyPump
@@ -29,6 +30,7 @@ from tenure.engine.credentials import Credentials
 from tenure.engine.directory_names import directory_named
 from tenure.engine.first_release import EarlierCalls
 from tenure.engine.front_ends import HostFacts
+from tenure.engine.full_store import FullStore
 from tenure.engine.greenlets import check_threads, suited
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.lifecycle import Lifecycle
@@ -207,7 +209,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         self._at_failure: list[Callable[[], None]] = []
         follow = following(group, self._membership_status, self._replacer, self._at_failure)
         explain = partial(self._redis.explain, self._membership_status.because)
-        events = EventPump(core, lifecycle, follow, further=losses, explain=explain)
+        self._full_store = FullStore(member_id, (state_machine, *further))
+        events = EventPump(core, lifecycle, follow, further=losses, explain=explain, check=self._full_store.check)
 
         most_bytes = config.options()["max_unit_bytes"] if machine is None else config.max_message_bytes
 
@@ -293,7 +296,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     def _notices(self) -> tuple[Notice, ...]:
         clock = clock_notices(self._core.member_id, self.state_machine)
         certificates = certificate_notices(self._core.member_id, self._credentials.expiries)
-        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates)
+        full = self._full_store.notices()
+        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates, *full)
 
     @property
     def port(self) -> int:
@@ -531,7 +535,12 @@ def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMac
         raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
         raise refuse("groups", "several groups need the native key-value store")
-    return tuple(KeyValueMachine() for _ in range(groups - 1))
+    try:
+        return with_shared_addresses(KeyValueMachine, groups - 1)
+    except MemoryError:
+        raise MemoryError(
+            f"no memory for {groups} groups: each needs 256 MiB of addresses; use fewer groups, or raise `ulimit -v`"
+        ) from None
 
 
 def reached(members: Mapping[int, str], *, insecure: bool) -> dict[int, tuple[str, int]]:
