@@ -15,6 +15,7 @@ from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, 
 from tenure._host.worker cimport Worker, worker_start, worker_stop, worker_take_done
 from tenure._raft.types cimport entries_release
 from tenure._storage.error cimport STORAGE_OK, STORAGE_REMOVED
+from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
@@ -64,6 +65,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
     cdef WriteJob* jobs[MAX_JOBS]
     cdef size_t count, i
     cdef int code
+    file_await_descriptors(&writer.stopping)
     while True:
         count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
         if count == 0:

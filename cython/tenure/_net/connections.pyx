@@ -17,6 +17,7 @@ from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event,
     errno,
 )
+from tenure._core.reserve cimport RANK_VITAL, takes_reserve
 from tenure._net.buffer cimport buffer_release
 from tenure._net.resolver cimport Lookup, resolver_descriptor, resolver_start, resolver_stop, resolver_take
 from tenure._net.route cimport (
@@ -277,7 +278,7 @@ cdef void accept_some(Transport* t) noexcept nogil:
                 t.accepting = not watch(t, EPOLL_CTL_MOD, t.listen_fd, token_of(0, LISTENER_SLOT), 0)
             return
         t.statistics.accepted += 1
-        if t.statistics.unauthenticated >= MAX_UNAUTHENTICATED:
+        if t.statistics.unauthenticated >= MAX_UNAUTHENTICATED or takes_reserve(fd, RANK_VITAL):
             t.statistics.closed[<int>CLOSE_CROWDED] += 1
             close(fd)
             continue

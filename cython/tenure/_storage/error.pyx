@@ -72,16 +72,19 @@ cdef object version_of(path):
     return f", {version}" if version else ""
 
 
-cdef object owner_of(path, number):
-    """Describe the path's owner, if the error was about permissions."""
+def owner_of(path, number) -> str:
+    """Describe the owner of the path, or of the nearest directory that can be seen, if the error was about permissions."""
     if number not in (EACCES, EPERM):
         return ""
-    directory = os.path.dirname(path)
+    path = os.path.abspath(path)
+    while not os.path.exists(path):
+        path = os.path.dirname(path)
     try:
-        owner = os.stat(directory).st_uid
+        owner, user = os.stat(path).st_uid, os.geteuid()
     except OSError:
         return ""
-    return f": {directory} belongs to user {owner}, and this process runs as {os.geteuid()}"
+    remedy = "check its mode" if owner == user else f"run it as that user, or `chown -R {user}` the data directory"
+    return f": {path} belongs to user {owner}, and this process runs as {user}: {remedy}"
 
 
 cdef object locked_by(pid, path):

@@ -4,7 +4,8 @@ In production these are the system calls with their loops around interruptions a
 pointer. Tests put faults behind that pointer: see `file_seam.pyx`.
 """
 
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
+from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
 
@@ -22,6 +23,8 @@ cdef struct FileName:
 # folder/name in PATH_BYTES; what does not fit is cut (directory_open leaves room for every name of ours)
 cdef void path_join(char* into, const char* folder, const char* name) noexcept nogil
 
+# From now on, the calling thread waits while the process has no free descriptor, until `stop` is set. Others get the errno.
+cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil
 cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil
 cdef void file_close(int fd) noexcept nogil
 cdef int file_size(int fd, uint64_t* size) noexcept nogil

@@ -7,13 +7,15 @@ which loses what was not synced, stalls, fails or writes short; so the loops abo
 Any thread; owns nothing; never retries a sync.
 """
 
-from libc.errno cimport EACCES, EAGAIN, EEXIST, EINTR, EINVAL, EIO, ENOENT, EOPNOTSUPP, errno
-from libc.stdint cimport uint64_t
+from libc.errno cimport EACCES, EAGAIN, EEXIST, EINTR, EINVAL, EIO, EMFILE, ENFILE, ENOENT, EOPNOTSUPP, errno
+from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strlen
-from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_release
+from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed, memory_order_release
+from posix.unistd cimport usleep
 
 from tenure._core.vec cimport Vec
+from tenure._storage.owner cimport pass_to_owner
 
 
 cdef extern from *:
@@ -43,6 +45,7 @@ cdef extern from *:
         *locked = lock.l_type != F_UNLCK;
         return 0;
     }
+    static thread_local void* stop_of_thread;
     static inline void forget_errno() noexcept { errno = 0; }
     static inline int size_of_file(int fd, unsigned long long* size) noexcept {
         struct stat found;
@@ -89,6 +92,7 @@ cdef extern from *:
     const short F_UNLCK
     int lock_whole_file(int fd, short how) noexcept nogil
     int holds_lock(int fd, bint* locked) noexcept nogil
+    void* stop_of_thread        # see file_await_descriptors
     void forget_errno() noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
     bint has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil
@@ -101,6 +105,8 @@ cdef int system_open(const char* path, OpenHow how, int* fd) noexcept nogil:
     while True:
         fd[0] = posix_open(path, flags | (O_CREAT | O_TRUNC if how == OPEN_CREATE else 0), 0o600)
         if fd[0] >= 0:
+            if how == OPEN_CREATE:
+                pass_to_owner(path)
             return 0
         if errno != EINTR:
             return errno
@@ -248,8 +254,24 @@ cdef void path_join(char* into, const char* folder, const char* name) noexcept n
     into[at] = 0
 
 
+cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil:
+    global stop_of_thread
+    stop_of_thread = stop
+
+
+cdef bint waited_for_descriptor(int result) noexcept nogil:
+    """Whether to try again. Such a call has failed before it did anything, so no sync is repeated."""
+    if (result != EMFILE and result != ENFILE) or stop_of_thread == NULL:
+        return False
+    usleep(10000)
+    return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: it is polled
+
+
 cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil:
-    return table().open(path, how, fd)
+    cdef int result = table().open(path, how, fd)
+    while waited_for_descriptor(result):
+        result = table().open(path, how, fd)
+    return result
 
 
 cdef void file_close(int fd) noexcept nogil:
@@ -330,15 +352,24 @@ cdef int file_exists(const char* path, bint* exists) noexcept nogil:
 
 
 cdef int directory_sync(const char* path) noexcept nogil:
-    return table().directory_sync(path)
+    cdef int result = table().directory_sync(path)
+    while waited_for_descriptor(result):
+        result = table().directory_sync(path)
+    return result
 
 
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil:
-    return table().directory_list(path, names)
+    cdef int result = table().directory_list(path, names)
+    while waited_for_descriptor(result):
+        result = table().directory_list(path, names)
+    return result
 
 
 cdef int directory_make(const char* path) noexcept nogil:
-    return 0 if posix_mkdir(path, 0o700) == 0 or errno == EEXIST else errno
+    if posix_mkdir(path, 0o700) != 0:
+        return 0 if errno == EEXIST else errno
+    pass_to_owner(path)
+    return 0
 
 
 cdef int directory_sync_name(const char* path) noexcept nogil:
@@ -365,6 +396,7 @@ cdef int file_lock(const char* path, int* fd) noexcept nogil:
     if fd[0] < 0:
         return errno
     if lock_whole_file(fd[0], F_WRLCK) == 0:
+        pass_to_owner(path)
         return 0
     result = EAGAIN if errno == EACCES else errno       # POSIX allows either for a lock that is held
     posix_close(fd[0])

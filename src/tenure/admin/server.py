@@ -24,6 +24,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
+from tenure._core.reserve import must_refuse
 from tenure._forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text
@@ -181,6 +182,18 @@ class BoundedServer(ThreadingHTTPServer):
         """A listener that was shut down is always readable: let `close` run instead of spinning."""
         if self.closing:
             time.sleep(0.001)
+
+    def get_request(self) -> Any:
+        """Like the base method, with a pause after an error: without descriptors, the listener stays readable."""
+        try:
+            return super().get_request()
+        except OSError:
+            time.sleep(0 if self.closing else POLL_S)
+            raise
+
+    def verify_request(self, request: Any, client_address: Any) -> bool:
+        """Leave the last descriptors to the member's files."""
+        return not must_refuse(request.fileno(), vital=True)
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """Wait for a free slot, unless the server is stopping. Every request frees its slot within its time limit."""

@@ -16,6 +16,7 @@ import json
 import shutil
 from typing import TYPE_CHECKING, Any
 
+from tenure._storage.owner import keep_owner
 from tenure.engine.roster import replace_file, sync_directory
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: T
     if not (new / MOVED).exists():
         kept = folder / about["kept"]
         kept.mkdir(exist_ok=True)
+        keep_owner(kept)
         move(folder, kept, goes, first=IDENTITY)
         (new / COMPLETE).rename(new / MOVED)
         sync_directory(new)

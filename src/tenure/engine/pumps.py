@@ -6,8 +6,10 @@ not to the engine. Exceptions from callbacks are logged and dropped.
 
 from __future__ import annotations
 
+import errno
 import itertools
 import logging
+import os
 import threading
 import time
 from typing import TYPE_CHECKING
@@ -107,9 +109,10 @@ class Leadership:
             self.lose()
         elif kind == EVENT_STALLED:
             logger.error(
-                "member %d%s: the disk does not answer, leadership was given up",
+                "member %d%s: %s, leadership was given up",
                 member,
                 self._of_group,
+                cause_of_stall(),
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_SLOW_DISK:
@@ -226,3 +229,13 @@ class EventPump(Leadership):
                 break
         for one in self._groups:  # a forced stop sends no event for the loss of leadership
             one.lose()
+
+
+def cause_of_stall() -> str:
+    """The log also waits while it cannot open its next file."""
+    try:
+        os.close(os.open(os.devnull, os.O_RDONLY))
+    except OSError as error:
+        if error.errno in (errno.EMFILE, errno.ENFILE):
+            return "the log waits because too many files are open (raise the limit with ulimit -n)"
+    return "the disk does not answer"

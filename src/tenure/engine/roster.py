@@ -23,6 +23,8 @@ import uuid
 from pathlib import Path
 from typing import Any
 
+from tenure._storage.error import owner_of
+from tenure._storage.owner import keep_owner
 from tenure.errors import InvalidArgument, NewerFormat, StorageError
 
 __all__ = [
@@ -195,7 +197,8 @@ def read(directory: str | os.PathLike[str]) -> Roster | None:
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise StorageError(f"cannot read {path}: {error}", path=str(path), errno=error.errno) from error
+        reason = f"{error.strerror}{owner_of(path, error.errno)}"
+        raise StorageError(f"cannot read {path}: {reason}", path=str(path), errno=error.errno) from error
     try:
         found = json.loads(content)
         version = whole(found["version"])
@@ -230,6 +233,7 @@ def replace_file(path: Path, text: str, *, sync: bool = True) -> None:
     temporary = path.with_name(f"{path.name}.new")
     try:
         with temporary.open("w", encoding="utf-8") as stream:
+            keep_owner(temporary)
             stream.write(text)
             stream.flush()
             if sync:
@@ -253,6 +257,7 @@ def make_parents(directory: str | os.PathLike[str]) -> None:
     for folder in reversed(missing):
         try:
             folder.mkdir(exist_ok=True)
+            keep_owner(folder)
             sync_directory(folder.parent)
         except OSError as error:
             raise StorageError(

@@ -20,6 +20,7 @@ import zlib
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
+from tenure._storage.owner import keep_owner
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
@@ -190,6 +191,7 @@ def staging(directory: Path) -> Iterator[Path]:
         raise MigrationError(f"{directory} is not empty: restore into a new directory")
     built = directory / "restoring"
     built.mkdir()
+    keep_owner(built)
     try:
         yield built
         for file in sorted(built.iterdir(), key=lambda one: one.name == "identity"):

@@ -26,6 +26,7 @@ from tenure._storage.directory cimport Directory, directory_identify
 from tenure._storage.error cimport (
     STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, StorageError, storage_code_of,
 )
+from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.snapshot_file cimport (
     ReceivedName, SnapshotBytes, SnapshotName, SnapshotSink, SnapshotSource, snapshot_append, snapshot_append_raw,
     snapshot_bytes, snapshot_check, snapshot_create, snapshot_drop_received, snapshot_finish, snapshot_list_received,
@@ -385,6 +386,7 @@ cdef void* snapshotter_body(void* argument) noexcept nogil:
     cdef Archive archive
     cdef int64_t began
     memset(&archive, 0, sizeof(archive))
+    file_await_descriptors(&snapshotter.stopping)
     while True:
         if stopping(snapshotter):
             archive_release(&archive)

@@ -16,6 +16,7 @@ from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, descriptor_limit, errno,
 )
+from tenure._core.reserve cimport RANK_CLIENT, takes_reserve
 from tenure._host.front_end cimport FIRST_FRONT_TAG, front_data_kind
 from tenure._net.socket cimport (
     ECONNABORTED, EINVAL, ENOMEM, MSG_NOSIGNAL, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, SOL_SOCKET, SOMAXCONN,
@@ -56,7 +57,6 @@ cdef const char* USUAL_NAME = b"mymaster"               # the name that most exa
 cdef enum:
     ACCEPTS_PER_EVENT = 64
     TELL_ADDRESSES_NS = 1000000000
-    RESERVED_DESCRIPTORS = 128  # for the log, snapshots, peers, and whatever else the process does
 
 
 # ---- listening
@@ -67,12 +67,6 @@ cdef uint64_t connected(const Front* f) noexcept nogil:
     for i in range(f.sides_count):
         clients += f.sides[i].gauges.clients.load(memory_order_relaxed)  # relaxed: the loop alone counts up
     return clients
-
-
-cdef bint takes_reserve(int fd) noexcept nogil:
-    """The kernel gives the lowest number that is free, so this one tells how many are open in the whole process."""
-    cdef uint64_t limit = descriptor_limit()
-    return <uint64_t>fd + min(<uint64_t>RESERVED_DESCRIPTORS, limit // 4) >= limit
 
 
 cdef void pause_accepting(Front* f) noexcept nogil:
@@ -101,7 +95,8 @@ cdef void accept_some(Front* f) noexcept nogil:
             if errno != EAGAIN:
                 pause_accepting(f)                              # out of descriptors or memory
             return
-        if connected(f) >= f.config.max_clients or takes_reserve(fd):
+        descriptor_limit()      # raises the limit, so that clients are not refused for a soft one
+        if connected(f) >= f.config.max_clients or takes_reserve(fd, RANK_CLIENT):
             f.gauges.refused.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
             if f.config.tls == NULL:
                 send(fd, refusal, strlen(refusal), MSG_NOSIGNAL)

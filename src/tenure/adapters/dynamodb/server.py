@@ -14,6 +14,7 @@ from tenure._forks import this_process
 from tenure.adapters.dynamodb.access_keys import KeyFile
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.http import Clients, Connection
+from tenure.adapters.dynamodb.listener import Listener
 from tenure.adapters.dynamodb.service import Service, space_of
 from tenure.adapters.dynamodb.signature import Verifier
 from tenure.adapters.dynamodb.upkeep import Upkeep
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Server", "serve"]
 
-BACKLOG = 1024
 POLL_S = 1.0
 CLOSING_S = 5.0  # for requests that are being answered
 
@@ -106,14 +106,12 @@ class Server:
 
     async def _listen(self, port: int) -> int:
         """Start listening. Returns the bound port."""
-        self._server = await self._loop.create_server(
-            lambda: Connection(self._front, self._clients), self.host, port, ssl=self._tls, backlog=BACKLOG
-        )
+        self._listener = Listener(self.host, port, lambda: Connection(self._front, self._clients), self._tls)
         chores = [self._clients.watch(), *([] if self._upkeep is None else [self._upkeep.run()])]
         if self._key_file is not None:
             chores.append(self._follow(self._key_file))
         self._chores = [self._loop.create_task(chore) for chore in chores]
-        return int(self._server.sockets[0].getsockname()[1])
+        return self._listener.port
 
     async def _follow(self, key_file: KeyFile) -> None:
         """Reload the access keys whenever their file changes."""
@@ -124,7 +122,7 @@ class Server:
 
     async def _finish(self) -> None:
         """Shut down gracefully."""
-        self._server.close()
+        await self._listener.close()
         for chore in self._chores:
             chore.cancel()
         under_way = [one.answering for one in self._clients.connections if one.answering is not None]

@@ -1,0 +1,29 @@
+"""Decides when a listener refuses a connection for lack of descriptors.
+
+The kernel gives the lowest number that is free. So the highest numbers stay free if no listener keeps one, and nothing needs
+to be counted. The less a connection matters, the earlier it is refused.
+"""
+
+from libc.stdint cimport uint64_t
+from posix.resource cimport RLIMIT_NOFILE, getrlimit, rlimit
+
+cdef enum:
+    RESERVED_DESCRIPTORS = 128  # for the log, snapshots, peers, and whatever else the process does
+
+
+cdef bint takes_reserve(int fd, Rank rank) noexcept nogil:
+    cdef rlimit limit
+    cdef uint64_t reserve
+    if getrlimit(RLIMIT_NOFILE, &limit) != 0:
+        return False
+    reserve = min(<uint64_t>RESERVED_DESCRIPTORS, <uint64_t>limit.rlim_cur // 4)
+    if rank == RANK_EXTRA:
+        reserve *= 2
+    elif rank == RANK_VITAL:
+        reserve //= 8
+    return <uint64_t>fd + reserve >= limit.rlim_cur
+
+
+def must_refuse(int fd, *, bint vital) -> bool:
+    """Whether a listener in Python must close the connection that it has just accepted."""
+    return takes_reserve(fd, RANK_VITAL if vital else RANK_CLIENT)

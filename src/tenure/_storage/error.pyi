@@ -1,0 +1,3 @@
+import os
+
+def owner_of(path: str | os.PathLike[str], number: int | None) -> str: ...

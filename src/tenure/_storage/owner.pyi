@@ -1,0 +1,3 @@
+import os
+
+def keep_owner(path: str | os.PathLike[str]) -> None: ...

@@ -1,0 +1,75 @@
+"""`Listener`: accepts DynamoDB's clients on the running event loop, and leaves the member its descriptors.
+
+The loop's own server shows a connection only after its TLS handshake, which is too late to refuse it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from typing import TYPE_CHECKING
+
+from tenure._core.reserve import must_refuse
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable
+
+__all__ = ["Listener"]
+
+BACKLOG = 1024
+RETRY_S = 0.05  # without descriptors
+
+
+class Listener:
+    """Listens from its construction until `close`."""
+
+    def __init__(
+        self, host: str, port: int, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext | None
+    ) -> None:
+        """`host` is numeric."""
+        family, _, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        self._socket = socket.create_server(address, family=family, backlog=BACKLOG)
+        self._socket.setblocking(False)
+        self.port: int = self._socket.getsockname()[1]
+        self._protocol = protocol
+        self._tls = tls
+        self._loop = asyncio.get_running_loop()
+        self._starting: set[asyncio.Task[None]] = set()
+        self._resume()
+
+    def _resume(self) -> None:
+        if self._socket.fileno() >= 0:
+            self._loop.add_reader(self._socket.fileno(), self._accept)
+
+    def _accept(self) -> None:
+        for _ in range(BACKLOG):
+            try:
+                client, _ = self._socket.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError:  # the listener stays readable
+                self._loop.remove_reader(self._socket.fileno())
+                self._loop.call_later(RETRY_S, self._resume)
+                return
+            if must_refuse(client.fileno(), vital=False):
+                client.close()
+            else:
+                task = self._loop.create_task(self._start(client))
+                self._starting.add(task)
+                task.add_done_callback(self._starting.discard)
+
+    async def _start(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError):  # the client has gone, or its handshake has failed
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            await self._loop.connect_accepted_socket(self._protocol, client, ssl=self._tls)
+
+    async def close(self) -> None:
+        """Stop listening, and drop the clients that have not finished their handshake."""
+        self._loop.remove_reader(self._socket.fileno())
+        self._socket.close()
+        await asyncio.sleep(0)  # so that each task owns its socket
+        for task in self._starting:
+            task.cancel()
+        await asyncio.gather(*self._starting, return_exceptions=True)
