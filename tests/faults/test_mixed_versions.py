@@ -6,6 +6,7 @@ commit (`make mixed`). What the former build wrote is read in every run of the t
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import subprocess
@@ -20,6 +21,7 @@ from tests.faults.cluster import ROOT, Cluster, judge, wait_until
 from tests.faults.conftest import LONG
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
+from tests.integration.sharing.workers import Worker, keepers, until
 
 SETTINGS: dict[str, Any] = {
     "election_timeout_s": 0.6,
@@ -202,3 +204,28 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         cluster.packages[back] = HERE
         cluster.start(back)
         write("again")
+
+
+@pytest.mark.timeout(1800)
+def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(tmp_path: Path, former: Path) -> None:
+    if not (former / "tenure" / "coordinator" / "sharing").exists():
+        pytest.skip("that build has no shared stores")
+    with contextlib.ExitStack() as stack:
+
+        def worker(packages: Path, arguments: str = "") -> Worker:
+            one = stack.enter_context(Worker(tmp_path / "data", ["env", f"PYTHONPATH={packages}"]))
+            stack.callback(one.kill)
+            assert one.do(f"store = tenure.open(directory, shared=True, {arguments})") is None
+            return one
+
+        first, second = worker(former), worker(former)
+        first.finish()
+        assert second.do("store.increment('n')") == 1
+        former_keeper = second.do("store.holder_pid")
+        new = worker(HERE, "redis='127.0.0.1:0'")
+        assert new.do("store.increment('n'), store.holder_pid") == (2, former_keeper)
+        second.finish()
+        until(lambda: new.do("store.engine.redis_address"))
+        assert new.do("store.increment('n'), store._backend.attachment(None).mapped") == (3, True)
+        assert worker(former).do("store.increment('n')") == 4
+    until(lambda: not keepers(tmp_path))

@@ -7,19 +7,22 @@ The copy of the lease is extended at the end of a pass, so it may lag. It is nev
 together with the member's own word.
 """
 
-import fcntl
 import os
 
 cimport cython
 from cpython.exc cimport PyErr_SetFromErrno
+from libc.errno cimport ENOMEM, ESRCH, errno
 from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 from libcpp.atomic cimport (
     atomic, memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
 )
+from posix.fcntl cimport O_CLOEXEC, O_RDONLY, O_RDWR, fcntl, open as posix_open
 from posix.mman cimport MADV_DONTFORK, madvise, munmap
-from posix.unistd cimport close
+from posix.stat cimport fchmod
+from posix.unistd cimport close, ftruncate
 
 from tenure._core.applied_index cimport applied_load
 from tenure._core.clock cimport clock_now_ns
@@ -47,7 +50,7 @@ from tenure.errors import Closed
 
 
 cdef extern from "<sys/file.h>" nogil:
-    const int LOCK_EX, LOCK_NB
+    const int F_DUPFD_CLOEXEC, LOCK_EX, LOCK_NB
     int flock(int fd, int operation) noexcept
 
 cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
@@ -75,6 +78,10 @@ cdef struct Export:
     atomic[uint32_t] holders    # the Python object and the host
     Store* store
     Words* words
+    uint64_t layout             # this and the next three go into each slot page
+    uint32_t shared_place
+    uint32_t words_place
+    uint32_t journal_place
     atomic[AttachmentPointer] arrivals      # admitted by any thread, and not yet seen by the loop
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
@@ -287,27 +294,80 @@ cdef void export_let_go(void* self) noexcept nogil:
     space_disown((<Export*>self).store.space)
 
 
+# ------------------------------------------------------------------------------------------------------------ any thread
+
+cdef int reopen(int fd, int flags, int* other) noexcept nogil:
+    """Another description of a file in memory. Afterwards the file keeps its size, and only root can open it again (A9)."""
+    cdef char path[32]
+    snprintf(path, sizeof(path), b"/proc/self/fd/%d", fd)
+    other[0] = posix_open(path, flags | O_CLOEXEC)
+    return errno if other[0] < 0 or fchmod(fd, 0) != 0 or seal_size(fd) != 0 else 0
+
+
+cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
+    a.stalled = NO_VERSION
+    a.fd = slot_file_new()
+    if a.fd < 0 or ftruncate(a.fd, sizeof(SlotPage)) != 0:
+        return errno
+    a.page = slot_page_map(a.fd)
+    if a.page == NULL:
+        return errno
+    slots_begin(&a.page.slots)
+    a.page.layout = x.layout
+    a.page.clock_ns = clock_now_ns()
+    a.page.clock_offset_ns = clock_offset_ns()
+    a.page.shared_place, a.page.words_place, a.page.journal_place = x.shared_place, x.words_place, x.journal_place
+    return 0
+
+
+cdef int open_files(const Export* x, Attachment* a, Admission* admission) noexcept nogil:
+    cdef int failure = open_page(x, a) or reopen(a.fd, O_RDWR, &admission.slots_fd)
+    if failure != 0:
+        return failure
+    if flock(admission.slots_fd, LOCK_EX | LOCK_NB) != 0:
+        return errno
+    admission.store_fd = fcntl(x.store.space.region.fd, F_DUPFD_CLOEXEC, 0)
+    return errno if admission.store_fd < 0 else 0
+
+
+cdef int export_admit(void* export, Admission* admission) noexcept nogil:
+    cdef Export* x = <Export*>export
+    cdef Attachment* a
+    cdef int failure
+    if x.member == NULL or not is_alive(x.words):
+        return ESRCH
+    a = <Attachment*>calloc(1, sizeof(Attachment))
+    if a == NULL:
+        return ENOMEM
+    admission.slots_fd = -1
+    failure = open_files(x, a, admission)
+    if failure != 0:
+        if admission.slots_fd >= 0:
+            close(admission.slots_fd)
+        attachment_free(a)
+        return failure
+    x.attached.fetch_add(1, memory_order_relaxed)       # relaxed: statistics
+    while not x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):    # seq_cst: see attachments
+        pass
+    return 0
+
+
 # --------------------------------------------------------------------------------------------------------------- Python
 
-cdef int reopen(int fd, int flags) except -1:
-    """Another description of a file in memory. Afterwards the file keeps its size, and only root can open it again (A9)."""
-    cdef int other = os.open(f"/proc/self/fd/{fd}", flags)
-    try:
-        os.fchmod(fd, 0)
-        if seal_size(fd) != 0:
-            PyErr_SetFromErrno(OSError)
-    except OSError:
-        close(other)
-        raise
-    return other
+cdef void* export_of(object exporter) except NULL:
+    return (<Exporter?>exporter).x
 
 
 cdef int protect(Space* space) except -1:
     """Leaves this process's mapping as the only way to write the space."""
-    cdef int read_only
+    cdef int read_only, failure
     if space.region.fd < 0:
         raise OSError("the store is in private memory, because memfd_create failed")
-    read_only = reopen(space.region.fd, os.O_RDONLY)
+    failure = reopen(space.region.fd, O_RDONLY, &read_only)
+    if failure != 0:
+        if read_only >= 0:
+            close(read_only)
+        raise OSError(failure, os.strerror(failure))
     close(space.region.fd)
     space.region.fd = read_only
     if madvise(space.base, <size_t>space.region.slabs_count * SLAB_BYTES, MADV_DONTFORK) != 0:      # A2
@@ -346,6 +406,10 @@ cdef class Exporter(FrontEnd):
         self.x.holders.store(1, memory_order_relaxed)           # relaxed: no other thread has it yet
         self.x.store = store_retain(machine.store)
         self.x.words = words
+        self.x.layout = LAYOUT
+        self.x.shared_place = space_place(self.view.base, self.view.shared)
+        self.x.words_place = space_place(self.view.base, words)
+        self.x.journal_place = space_place(self.view.base, self.view.journal)
 
     def __dealloc__(self):
         if self.x != NULL and is_ours(self.view):
@@ -372,24 +436,6 @@ cdef class Exporter(FrontEnd):
         calls.let_go = export_let_go
         return 0
 
-    cdef int open_page(self, Attachment* a) except -1:
-        a.stalled = NO_VERSION
-        a.fd = slot_file_new()
-        if a.fd < 0:
-            PyErr_SetFromErrno(OSError)
-        os.ftruncate(a.fd, sizeof(SlotPage))
-        a.page = slot_page_map(a.fd)
-        if a.page == NULL:
-            PyErr_SetFromErrno(OSError)
-        slots_begin(&a.page.slots)
-        a.page.layout = LAYOUT
-        a.page.clock_ns = clock_now_ns()
-        a.page.clock_offset_ns = clock_offset_ns()
-        a.page.shared_place = space_place(self.view.base, self.view.shared)
-        a.page.words_place = space_place(self.view.base, self.x.words)
-        a.page.journal_place = space_place(self.view.base, self.view.journal)
-        return 0
-
     def admit(self) -> tuple:
         """The two descriptors for one `Reader`. The caller sends them to its process and then closes them. Any thread.
 
@@ -397,28 +443,15 @@ cdef class Exporter(FrontEnd):
             Closed: the member is not running.
             OSError: there are no descriptors left.
         """
-        cdef Attachment* a
-        cdef int store_fd, slots_fd = -1
+        cdef Admission admission
+        cdef int failure
         view_check(self.view, 0)
-        if self.x.member == NULL or not is_alive(self.x.words):
+        failure = export_admit(self.x, &admission)
+        if failure == ESRCH:
             raise Closed("the member is not running")
-        a = <Attachment*>calloc(1, sizeof(Attachment))
-        if a == NULL:
-            raise MemoryError("no memory for an attached process")
-        try:
-            self.open_page(a)
-            slots_fd = reopen(a.fd, os.O_RDWR)
-            fcntl.flock(slots_fd, fcntl.LOCK_EX)
-            store_fd = os.dup(self.x.store.space.region.fd)
-        except BaseException:
-            if slots_fd >= 0:
-                close(slots_fd)
-            attachment_free(a)
-            raise
-        self.x.attached.fetch_add(1, memory_order_relaxed)      # relaxed: statistics
-        while not self.x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):   # seq_cst: see attachments
-            pass
-        return store_fd, slots_fd
+        if failure != 0:
+            raise OSError(failure, os.strerror(failure))
+        return admission.store_fd, admission.slots_fd
 
     @property
     def attached(self) -> int:

@@ -9,18 +9,22 @@ processes that may read the whole store can connect. A connection carries any nu
 Each request gets one reply with its tag. Time limits are the client's: it sends GIVE_UP, and the reply says whether the
 request may still take effect. The end of a connection gives up all its requests. Only the loop thread runs this code,
 except for `exchange`, which is the client's.
+
+A connection that would take a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply to the tag 1. The byte that
+accompanies it through the door is 1 if its process cannot do without it.
 """
 
 cimport cython
 from libc.stdint cimport SIZE_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcpy
+from libc.string cimport memcpy, strlen
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_now_ns
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event, errno,
 )
+from tenure._core.reserve cimport RANK_EXTRA, RANK_VITAL, takes_reserve
 from tenure._core.vec cimport Vec
 from tenure._host.forwarder cimport AWAIT_APPLY, REPEATABLE, forwarder_submit, forwarder_tick
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostPlace
@@ -37,10 +41,9 @@ cdef extern from * nogil:
     """
     #include <string.h>
     #include <sys/socket.h>
-    static int receive_descriptor(int from) noexcept {
-        char byte;
+    static int receive_descriptor(int from, char* byte) noexcept {
         alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-        iovec data = {&byte, 1};
+        iovec data = {byte, 1};
         msghdr message = {};
         message.msg_iov = &data;
         message.msg_iovlen = 1;
@@ -55,7 +58,7 @@ cdef extern from * nogil:
     }
     """
     const int MSG_DONTWAIT
-    int receive_descriptor(int door) noexcept       # -1: none has arrived, or this process has too many
+    int receive_descriptor(int door, char* byte) noexcept       # -1: none has arrived, or this process has too many
 
 
 cdef extern from "<poll.h>" nogil:
@@ -216,10 +219,26 @@ cdef bint take_request(Client* c, const RequestHead* head, const char* body) noe
 
 # --------------------------------------------------------------------------------------------------------- connections
 
+cdef void refuse(int fd) noexcept nogil:
+    """Answers the first request unread, so that its caller knows that it has no effect."""
+    cdef const char* reason = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
+    cdef ReplyHead head = ReplyHead(<uint32_t>strlen(reason), OUTCOME_CLOSED, 1, 0, 0)
+    cdef char frame[FIRST_BYTES]
+    memcpy(frame, &head, sizeof(head))
+    memcpy(&frame[sizeof(head)], reason, head.size)
+    send(fd, frame, sizeof(head) + head.size, MSG_DONTWAIT | MSG_NOSIGNAL)
+    shutdown(fd, SHUT_RDWR)
+    close(fd)
+
+
 cdef void admit(Local* local) noexcept nogil:
-    cdef int fd = receive_descriptor(local.door)
+    cdef char is_vital = 0
+    cdef int fd = receive_descriptor(local.door, &is_vital)
     cdef Client* c
     if fd < 0:
+        return
+    if takes_reserve(fd, RANK_VITAL if is_vital else RANK_EXTRA):
+        refuse(fd)
         return
     while local.clients.size <= <size_t>fd and local.clients.push(NULL):
         pass

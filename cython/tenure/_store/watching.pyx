@@ -178,6 +178,11 @@ cdef class Watcher:
         self.watch.placed = False
         return True
 
+    def leave(self) -> None:
+        """Release the view, and with it an ended member's memory. Nothing is found until `move_to`."""
+        self.view = None
+        self.watch.journal = NULL
+
     def take(self, uint32_t most=1000) -> list:
         """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
 
@@ -186,6 +191,8 @@ cdef class Watcher:
         cdef JournalCode code
         cdef size_t i
         cdef list found = []
+        if self.view is None:
+            return found
         view_check(self.view, self.watch.database)
         while <size_t>len(found) < most:
             code = watch_next(&self.watch)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tenure._store.reading import View
     from tenure.coordinator.watching import Place
 
-__all__ = ["Alarm", "watcher_of"]
+__all__ = ["Alarm", "Watch"]
 
 POLL_S = 0.2  # between two checks whether the member has ended
 TAKEOVER_S = 0.01  # between two checks for the next holder
@@ -31,10 +31,44 @@ UNWOKEN_S = 0.01  # between two checks of a watcher that no thread wakes
 PAGE = 1000
 
 
-def watcher_of(view: View, first: bytes, end: bytes | None, after: Place) -> Watcher:
-    """Return a watcher of a range of keys."""
-    place = (after,) if isinstance(after, int) else after
-    return Watcher(view, *place, first=first, end=end)
+class Watch:
+    """A watcher of a range of keys, which can move from one holder's journal to the next."""
+
+    def __init__(self, view: View, first: bytes, end: bytes | None, after: Place) -> None:
+        place = (after,) if isinstance(after, int) else after
+        self._watcher = Watcher(view, *place, first=first, end=end)
+        self._using = threading.Lock()
+        self._unread: list[tuple[int, int, bytes, bytes | None]] = []  # of a former holder's journal
+        self._forgotten = False  # changes are missing after those
+
+    def take(self, view: View | None) -> list[Change]:
+        """Return the next changes. `view` is the store's current one, or None during a takeover."""
+        with self._using:
+            found, self._unread = self._unread, []
+            # A former holder's journal is read to its end first, since the next one's may begin later.
+            found = found or self._read()
+            if not found and view is not None and self._watcher.move_to(view):
+                found = self._read()
+        if not found and self._forgotten:
+            raise Compacted("the changes since then are no longer kept: take a snapshot, and watch from its version")
+        return [Change(key, value, version, number) for version, number, key, value in found]
+
+    def leave(self) -> None:
+        """Copy what is unread from an ended member's journal, so that its memory is freed before the next one loads."""
+        if self._using.acquire(timeout=POLL_S):
+            try:
+                while found := self._read():
+                    self._unread += found
+                self._watcher.leave()
+            finally:
+                self._using.release()
+
+    def _read(self) -> list[tuple[int, int, bytes, bytes | None]]:
+        try:
+            return [] if self._forgotten else self._watcher.take(PAGE)
+        except Forgotten:
+            self._forgotten = True
+            return []
 
 
 class Alarm:
@@ -47,10 +81,10 @@ class Alarm:
         self._waiting: set[Callable[[], object]] = set()
         self._thread: threading.Thread | None = None
 
-    def changes(self, watcher: Watcher) -> Iterator[Change]:
-        """Yield the changes that `watcher` sees, without end."""
+    def changes(self, watch: Watch) -> Iterator[Change]:
+        """Yield the changes that `watch` sees, without end."""
         while is_uwsgi_master():
-            found = self._take(watcher)
+            found = watch.take(self._current())
             yield from found
             time.sleep(0 if found else UNWOKEN_S)
         bell = threading.Event()
@@ -58,17 +92,17 @@ class Alarm:
         try:
             while True:
                 bell.clear()
-                found = self._take(watcher)
+                found = watch.take(self._current())
                 yield from found
                 if not found:
                     bell.wait()
         finally:
             self._remove(bell.set)
 
-    async def changes_for_asyncio(self, watcher: Watcher) -> AsyncIterator[Change]:
+    async def changes_for_asyncio(self, watch: Watch) -> AsyncIterator[Change]:
         """Like `changes`, for asyncio."""
         while is_uwsgi_master():
-            found = self._take(watcher)
+            found = watch.take(self._current())
             for one in found:
                 yield one
             await asyncio.sleep(0 if found else UNWOKEN_S)
@@ -81,7 +115,7 @@ class Alarm:
         try:
             while True:
                 bell.clear()
-                found = self._take(watcher)
+                found = watch.take(self._current())
                 for one in found:
                     yield one
                 if found:
@@ -90,19 +124,6 @@ class Alarm:
                     await bell.wait()
         finally:
             self._remove(ring)
-
-    def _take(self, watcher: Watcher) -> list[Change]:
-        view = self._current()
-        try:
-            found = watcher.take(PAGE)
-            # A former holder's journal is read to its end first, since the next one's may begin later.
-            if not found and view is not None and watcher.move_to(view):
-                found = watcher.take(PAGE)
-            return [Change(key, value, version, number) for version, number, key, value in found]
-        except Forgotten:
-            raise Compacted(
-                "the changes since then are no longer kept: take a snapshot, and watch from its version"
-            ) from None
 
     def _add(self, ring: Callable[[], object]) -> None:
         with self._lock:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import dataclasses
+import operator
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, SupportsIndex
 
-from tenure.config import CREDENTIAL_FILES, Config, refuse
+from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine.cluster_name import UNNAMED, cluster_uuid
 
 if TYPE_CHECKING:
     import uuid
 
-__all__ = ["MemberArguments"]
+__all__ = ["IDENTITY", "MemberArguments", "differences", "fields_of"]
+
+IDENTITY = {"cluster", "member_id"}  # a directory keeps these for good
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -46,27 +49,32 @@ class MemberArguments:
             known["config"] = Config(**fields_of(Config, known["config"]))
         return cls(**known)
 
-    def check_against(self, running: Mapping[str, Any], pid: int) -> None:
-        """Raise `InvalidArgument` for the first argument that contradicts those of the member in process `pid`."""
-        running = {"cluster": UNNAMED, "member_id": 1, "config": plain_value(Config()), **running}
-        for name, value in self.plain().items():
-            if found := difference(name, value, running.get(name)):
-                raise refuse(
-                    name,
-                    f"{found} in process {pid}, which holds the member. Leave the argument out, or stop all processes "
-                    "that share the directory to change it",
-                )
+
+def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
+    """Describe each plain argument in `given` that differs from those of a member, by its name."""
+    running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
+    return {name: found for name, value in given.items() if (found := difference(name, value, running.get(name)))}
 
 
 def plain_value(value: object) -> object:
     if isinstance(value, Config):
         settings = dataclasses.asdict(value)
         # Links stay unresolved, since a renewal of certificates replaces them.
-        return settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
-    return dict(value) if isinstance(value, Mapping) else value
+        value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
+    if isinstance(value, Mapping):
+        return {plain_value(name): plain_value(one) for name, one in value.items()}
+    if isinstance(value, str):  # other processes do not know a subclass, such as an enum
+        return str.__str__(value)
+    if isinstance(value, float):
+        return float(value)
+    return operator.index(value) if isinstance(value, SupportsIndex) and not isinstance(value, bool) else value
+
+
+DEFAULT_SETTINGS = plain_value(Config())
 
 
 def fields_of(kind: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+    """The items of `given` that are fields of a dataclass."""
     return {field.name: given[field.name] for field in dataclasses.fields(kind) if field.name in given}
 
 

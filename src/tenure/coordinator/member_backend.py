@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from tenure._store.reading import UNDECIDED
 from tenure.coordinator import commands
-from tenure.coordinator.alarm import Alarm, watcher_of
+from tenure.coordinator.alarm import Alarm, Watch
 from tenure.coordinator.backend import Backend
 from tenure.coordinator.commands import deadline_of, left_of
 from tenure.coordinator.cursors import check_cursor_async, with_checked_cursor
@@ -126,7 +126,7 @@ class MemberBackend(Backend):
     def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
         """See `Backend`."""
         view = self._machine.view
-        return with_checked_cursor(self, view, after, self._alarm.changes(watcher_of(view, first, end, after)))
+        return with_checked_cursor(self, view, after, self._alarm.changes(Watch(view, first, end, after)))
 
     def _fence(self, timeout_s: float | None) -> float | None:
         """Begin a read. Returns its deadline."""
@@ -191,7 +191,7 @@ class MemberBackend(Backend):
         """See `Backend`."""
         place = (await self.hold_for_asyncio(None)).version if after is None else after
         await check_cursor_async(self, place)
-        async for change in self._alarm.changes_for_asyncio(watcher_of(self._machine.view, first, end, place)):
+        async for change in self._alarm.changes_for_asyncio(Watch(self._machine.view, first, end, place)):
             yield change
 
     async def _fence_for_asyncio(self, timeout_s: float | None) -> float | None:

@@ -54,10 +54,11 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         admin_token: the token that operators need to change the group, and to see keys on the page.
         config: the settings of this member.
         shared: whether other processes of this machine may open the directory, too. The first one holds the member,
-            and the others attach to it. They take the arguments that they leave out from it. See docs/workers.md.
+            and the others attach to it. They take the arguments that they leave out from it. Changed arguments apply
+            once no process with the old ones is left. See docs/workers.md.
 
     Raises:
-        InvalidArgument: an argument has no valid value, or contradicts the shared member; the message names it.
+        InvalidArgument: an argument has no valid value, or names another member than the shared one.
         DirectoryLocked: the directory is open already, in this or another process, and one of the two does not share.
         StorageError: the directory cannot be used, and nothing in it was changed.
         AddressUnavailable: the member cannot listen on an address.

@@ -98,22 +98,60 @@ def test_writes_do_not_need_the_holders_interpreter(holder, store):
     holder.kill()
 
 
-def test_contradicting_arguments_are_refused_by_name(directory):
+@pytest.mark.parametrize("how", ["forked", "new"])
+def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how):
+    other = worker()
+    other.do(OPEN if how == "forked" else "None")
+    holder.order("import ctypes; libc = ctypes.PyDLL(None); libc.write(1, b'1\\n', 2); libc.read(0, bytes(9), 1)")
+    assert holder.answer() == 1
+    use = "store.increment('n', timeout=20) + store._backend.attachment(None).mapped"
+    if how == "forked":
+        assert other.do(f"os.waitstatus_to_exitcode(os.waitpid(os.fork() or os._exit({use}), 0)[1])") == 2
+    else:
+        assert other.do(f"{OPEN}; {use}") == 2
+    holder.stdin.write(" ")  # ends the long call, after which the holder's own welcome must do no harm
+    holder.stdin.flush()
+    holder.answer()
+    assert other.do("store.engine.leader, store.increment('n')") == (1, 2)
+    holder.kill()
+    assert other.do("store.increment('n')") == 3
+
+
+def test_a_child_that_cannot_attach_to_a_stopped_holder_says_so(holder, worker):
+    other = worker()
+    other.do(OPEN)
+    holder.send_signal(signal.SIGSTOP)
+    os.waitpid(holder.pid, os.WUNTRACED)
+    said = other.do("""
+if (child := os.fork()) == 0:
+    try:
+        store.increment("n", timeout=1)
+    except tenure.TenureError as error:
+        print(repr(str(error)), file=answers, flush=True)
+    os._exit(0)
+os.waitpid(child, 0)
+""")
+    assert f"process {holder.pid}, which holds the member, is busy or stopped" in said
+
+
+def test_another_member_is_refused_and_other_differences_are_named(directory, caplog):
     given = {"cluster": "shop", "member_id": 2, "members": free_addresses([2]), "redis_password": "sesame"}
     others = {
-        "cluster": "bank",
-        "member_id": 1,
         "members": {2: "127.0.0.1:1"},
         "redis": "127.0.0.1:0",
         "redis_password": "barley",
         "config": tenure.Config(snapshot_every=5),
     }
     with tenure.open(directory, shared=True, **given) as store:
-        for name, value in others.items():
-            with pytest.raises(InvalidArgument, match=f"^{name}: .*process {os.getpid()}") as refused:
+        for name, value in {"cluster": "bank", "member_id": 1}.items():
+            with pytest.raises(InvalidArgument, match=f"^{name}: .*process {os.getpid()}"):
                 tenure.open(directory, shared=True, **{name: value})
-            assert "sesame" not in str(refused.value)
-        assert "snapshot_every is 5" in str(refused.value)
+        for name, value in others.items():
+            tenure.open(directory, shared=True, **{name: value}).close()
+            assert caplog.messages[-1].startswith(f"{name}: ")
+        assert "snapshot_every is 5" in caplog.messages[-1]
+        assert "sesame" not in caplog.text
+        assert "barley" not in caplog.text
         for agreeing in ({}, given, {"config": tenure.Config()}):
             with tenure.open(directory, shared=True, **agreeing) as again:
                 again.increment("n")

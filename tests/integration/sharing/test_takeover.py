@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.integration.sharing.workers import OPEN, keepers, until
+from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, until
 from tests.ports import free_addresses
 
 import tenure
@@ -73,6 +73,29 @@ def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, dire
     assert not (directory / "member.sock").exists()
     with tenure.open(directory) as alone:
         assert int(alone["n"]) == len(counts)
+
+
+def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, store, monkeypatch):
+    may_start, start_keeper = threading.Event(), link.start_keeper
+    monkeypatch.setattr(link, "start_keeper", lambda *given: may_start.wait() and start_keeper(*given))
+    paused, unused, blocked = store.watch("n"), store.watch("n"), store.watch("later")
+    with ThreadPoolExecutor() as threads:
+        later = threads.submit(next, blocked)
+        try:
+            store.increment("n")
+            assert next(paused).value == b"1"
+            store.increment("n")
+            store.engine.take_snapshot()  # so that the next holder's journal lacks these changes
+            holders = mapped_stores(holder.pid) & mapped_stores()
+            assert holders
+            holder.kill()
+            until(lambda: not mapped_stores() & holders)
+        finally:
+            may_start.set()
+            store.set_many({"n": b"3", "later": b"x"}, timeout=40)
+        assert later.result().value == b"x"
+    assert [next(paused).value for _ in range(2)] == [b"2", b"3"]
+    assert [next(unused).value for _ in range(3)] == [b"1", b"2", b"3"]
 
 
 def test_a3_an_idle_child_does_not_hide_the_end_of_the_holder(holder, store):

@@ -60,6 +60,11 @@ def keepers(directory):
     return found
 
 
+def mapped_stores(pid="self"):
+    """The inodes of the files in memory that a process has mapped."""
+    return {line.split()[4] for line in Path(f"/proc/{pid}/maps").read_text().splitlines() if "memfd:tenure" in line}
+
+
 def until(condition, limit_s=40):
     deadline = time.monotonic() + limit_s
     while not (found := condition()):

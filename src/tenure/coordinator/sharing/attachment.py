@@ -12,14 +12,14 @@ import threading
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from tenure._core.clock import now_ns
-from tenure._forks import stays_uwsgi_master
+from tenure._forks import is_uwsgi_master
 from tenure._store.attached import Incompatible, Reader
 from tenure._version import __version__
-from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel
+from tenure.coordinator.clock import now_s
+from tenure.coordinator.sharing.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
 from tenure.coordinator.sharing.descriptors import hang_up, private, private_pair
-from tenure.coordinator.sharing.messages import PROTOCOL, receive, send, send_descriptors
-from tenure.errors import Closed, Refused, TenureError
+from tenure.coordinator.sharing.messages import receive, send_descriptors
+from tenure.engine.outcome import Code
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,6 +33,8 @@ __all__ = ["Attachment"]
 logger = logging.getLogger("tenure.sharing")
 
 MOST_IDLE = 32  # channels that are kept for later calls
+MAX_CHANNELS = 64  # of threads that have one to themselves; each costs the holder a descriptor
+CROWDED_S = 1.0  # for which no further one is opened, after the holder has refused one
 
 
 class Attachment:
@@ -40,31 +42,29 @@ class Attachment:
 
     Attributes:
         welcome: what the holder said about itself and the member.
+        farewell: what it said about its successor when it ended; empty if it said nothing.
+        connection: it ends when the holder does.
         mapped: whether this process can read the member's memory.
     """
 
-    def __init__(self, connection: socket.socket) -> None:
-        """Attach over a new connection. Raises `ConnectionError` if the holder ends meanwhile."""
-        asked_ns = now_ns()
-        send(connection, ("attach", (), {"protocol": PROTOCOL, "takes_records": not stays_uwsgi_master()}))
-        welcome, descriptors = receive(connection)
-        if isinstance(welcome, TenureError):
-            raise ConnectionError(str(welcome)) if isinstance(welcome, Closed) else welcome
-        if welcome["protocol"] != PROTOCOL:
-            raise Refused(
-                f"process {welcome['pid']} holds the member with an incompatible version of tenure: "
-                "stop all processes that share the directory, and start them with one version"
-            )
-        self.welcome: dict[str, Any] = welcome
+    def __init__(
+        self, connection: socket.socket, welcome: dict[str, Any], descriptors: list[Descriptor], asked_ns: int
+    ) -> None:
+        """`asked_ns` is a reading of the lease clock from before the handshake."""
+        self.welcome = welcome
+        self.farewell: dict[str, Any] = {}
         self._reader = map_store(welcome, descriptors[1:], asked_ns)
         self.mapped = self._reader is not None
         self._cells: WeakSet[ReaderCell] = WeakSet()
-        self._connection = connection
+        self.connection = connection
         self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._door.setblocking(False)
         self._lock = threading.RLock()
         self._sockets: WeakSet[socket.socket] = WeakSet()
+        self._channels: WeakSet[Channel] = WeakSet()
         self._idle: list[Channel] = []
+        self._common: CommonChannel | None = None
+        self._crowded_until = 0.0
         self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
 
     def lend_reader(self, cell: ReaderCell) -> Reader | None:
@@ -75,26 +75,36 @@ class Attachment:
                 cell.reader = self._reader
             return self._reader
 
+    def release_keeper(self) -> None:
+        """Stop counting as attached, and go on using the member. A channel then shows the keeper's end."""
+        counted, self.connection = self.connection, self._connect()
+        counted.close()
+
     def follow(self) -> None:
-        """Log the keeper's records until the connection ends."""
+        """Take the holder's messages until the connection ends."""
         with contextlib.suppress(OSError):
             while True:
-                self._log_record()
+                self._take_message()
 
     def has_ended(self) -> bool:
         """`follow` without waiting. Returns whether the connection has ended."""
         arrivals = select.poll()
-        arrivals.register(self._connection, select.POLLIN)
+        arrivals.register(self.connection, select.POLLIN)
         try:
             while arrivals.poll(0):
-                self._log_record()
+                self._take_message()
         except OSError:
             return True
         return False
 
-    def _log_record(self) -> None:
-        (name, level, text), _ = receive(self._connection)
-        logging.getLogger(name).log(level, "%s", text)
+    def _take_message(self) -> None:
+        """It skips the holder's own answer to a handshake that the greeter has completed."""
+        message, _ = receive(self.connection)
+        if isinstance(message, tuple):
+            name, level, text = message
+            logging.getLogger(name).log(level, "%s", text)
+        elif isinstance(message, dict) and "plan" in message:
+            self.farewell = message
 
     def end(self) -> None:
         """Wake all callers. The holder's forked children may keep its ends of the channels open."""
@@ -106,6 +116,7 @@ class Attachment:
             for one in list(self._sockets):
                 hang_up(one)
             self._idle.clear()
+            self._common = None
             self._by_loop.clear()
 
     def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
@@ -113,14 +124,39 @@ class Attachment:
         try:
             channel = self._idle.pop()
         except IndexError:
-            try:
-                channel = Channel(self._connect())
-            except OSError as error:
-                return not_sent(error)
+            return self._ask_without_idle(kind, request, deadline, is_closed)
         reply = channel.ask(kind, request, deadline, is_closed)
         if not channel.broken and len(self._idle) < MOST_IDLE:
             self._idle.append(channel)
         return reply
+
+    def _ask_without_idle(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        is_crowded = len(self._channels) >= MAX_CHANNELS or now_s() < self._crowded_until
+        try:
+            common = self._common_channel() if is_crowded else None
+            channel = common or Channel(self._connect(vital=is_crowded))
+        except OSError as error:
+            self._crowded_until = now_s() + CROWDED_S
+            return not_sent(error)
+        if isinstance(channel, CommonChannel):
+            return channel.ask(kind, request, deadline, is_closed)
+        self._channels.add(channel)
+        reply = channel.ask(kind, request, deadline, is_closed)
+        if channel.broken or reply[0] == Code.CLOSED:
+            self._crowded_until = now_s() + CROWDED_S
+        elif len(self._idle) < MOST_IDLE:
+            self._idle.append(channel)
+        return reply
+
+    def _common_channel(self) -> CommonChannel | None:
+        """None if it can have no thread."""
+        with self._lock:
+            if self._common is None or self._common.broken:
+                self._common = None
+                if not is_uwsgi_master():
+                    with contextlib.suppress(RuntimeError):
+                        self._common = CommonChannel(self._connect())
+            return self._common
 
     async def ask_for_asyncio(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """See `ask`."""
@@ -135,12 +171,12 @@ class Attachment:
                     return not_sent(error)
         return await channel.ask(kind, request, deadline, is_closed)
 
-    def _connect(self) -> socket.socket:
-        """Open a connection to the compiled front end."""
+    def _connect(self, *, vital: bool = True) -> socket.socket:
+        """Open a connection to the compiled front end. Short of descriptors, that takes only vital ones."""
         ours, theirs = private_pair()
         with theirs, self._lock:
             try:
-                send_descriptors(self._door, b"\0", [theirs.fileno()])
+                send_descriptors(self._door, bytes([vital]), [theirs.fileno()])
             except OSError:
                 ours.close()
                 raise

@@ -1,22 +1,29 @@
 """Connections to the compiled front end of the holder; `_host/local_front.pyx` describes the frames.
 
-A thread has a `Channel` to itself while it waits. All tasks of an event loop share one `AsyncChannel`. Neither raises
-an error when the holder ends or time runs out: the reply's code says whether the request may have taken effect.
+A thread has a `Channel` to itself while it waits. When many wait, the others share one `CommonChannel`. All tasks of an
+event loop share one `AsyncChannel`. None of them raises an error when the holder ends or time runs out: the reply's
+code says whether the request may have taken effect.
 """
 
 from __future__ import annotations
 
 import asyncio
+import collections
+import contextlib
 import errno
+import itertools
+import os
 import select
 import socket
 import struct
+import threading
 import weakref
 from typing import TYPE_CHECKING, TypeAlias
 
+from tenure._forks import this_process
 from tenure._host.local_front import GIVE_UP, exchange
 from tenure.coordinator.clock import now_s
-from tenure.coordinator.sharing.descriptors import hang_up
+from tenure.coordinator.sharing.descriptors import Descriptor, hang_up, private
 from tenure.coordinator.signals import is_from_signal_handler
 from tenure.engine.greenlets import gevent_monkey
 from tenure.engine.outcome import Code
@@ -24,7 +31,7 @@ from tenure.engine.outcome import Code
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["NOT_SENT", "AsyncChannel", "Channel", "Reply"]
+__all__ = ["NOT_SENT", "AsyncChannel", "Channel", "CommonChannel", "Reply"]
 
 Reply: TypeAlias = "tuple[int, int, int, bytes]"  # code, index, term, answer
 
@@ -129,6 +136,93 @@ class Channel(Frames):
             elif is_closed():
                 break
         return None
+
+
+class CommonChannel(Frames):
+    """For any number of threads. A thread of its own uses the socket, so that an interrupted caller harms no other."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        """Raises `RuntimeError` if no thread can be started."""
+        super().__init__(connection)
+        self._here = this_process().here
+        self._wakeup = private(lambda: Descriptor(os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)))
+        self._tags = itertools.count(1)
+        self._frames: collections.deque[bytes] = collections.deque()
+        self._pending: dict[int, tuple[threading.Lock, list[Reply]]] = {}
+        threading.Thread(target=self._run, name="tenure-channel", daemon=True).start()
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply."""
+        tag, answered = next(self._tags), threading.Lock()
+        replies: list[Reply] = []
+        answered.acquire()
+        try:
+            self._pending[tag] = (answered, replies)
+            if self.broken or now_s() >= deadline:
+                return NOT_SENT
+            try:
+                self._send(REQUEST.pack(len(request), kind, tag) + request)
+                while (left_s := deadline - now_s()) > 0 and not answered.acquire(timeout=min(left_s, STEP_S)):
+                    if is_closed():
+                        break
+            finally:
+                if not replies:  # also after Ctrl-C
+                    self._send(REQUEST.pack(0, GIVE_UP, tag))
+            if not replies:
+                answered.acquire(timeout=GRACE_S)
+            return replies[0] if replies else LOST
+        finally:
+            self._pending.pop(tag, None)
+
+    def _send(self, frame: bytes) -> None:
+        if self._here[0]:  # a greenlet survives a fork
+            self._frames.append(frame)
+            os.eventfd_write(self._wakeup.fileno(), 1)
+
+    def _run(self) -> None:
+        output = bytearray()
+        events = select.poll()
+        events.register(self._wakeup, select.POLLIN)
+        try:
+            with contextlib.suppress(OSError):
+                while True:
+                    events.register(self.socket, select.POLLIN | (select.POLLOUT if output else 0))
+                    events.poll()
+                    if not self._here[0]:
+                        return
+                    self._read()
+                    self._write(output)
+        finally:
+            self.broken = True
+            hang_up(self.socket)
+            for tag in self._pending.copy():
+                self._resolve(tag, LOST)
+
+    def _read(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            self._receive()
+        while (found := self._next_reply()) is not None:
+            self._resolve(*found)
+
+    def _write(self, output: bytearray) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.eventfd_read(self._wakeup.fileno())
+        while self._frames:
+            output += self._frames.popleft()
+        try:
+            if output:
+                del output[: self.socket.send(output, socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            pass
+        except OSError:  # `_read` takes the replies that have arrived, and then meets the end
+            output.clear()
+            hang_up(self.socket)
+
+    def _resolve(self, tag: int, reply: Reply) -> None:
+        if (waiting := self._pending.pop(tag, None)) is not None:
+            answered, replies = waiting
+            replies.append(reply)
+            answered.release()
 
 
 class AsyncChannel(Frames):

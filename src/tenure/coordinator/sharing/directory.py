@@ -3,7 +3,8 @@
 The holder has the *claim*, an `flock` on the directory itself, from before it opens the member until after it has
 closed it. Only the process with the claim touches `member.sock`. The data has a lock of its own, which also keeps out
 processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
-the member is about to be taken over.
+the member is about to be taken over. The lock covers one byte, whose offset is the *generation* of the holder that
+the process was attached to last. So a new holder learns whether all processes have returned.
 """
 
 from __future__ import annotations
@@ -16,13 +17,16 @@ import socket
 import struct
 from pathlib import Path
 
+from tenure._storage.error import owner_of
+from tenure._storage.owner import keep_owner
 from tenure.coordinator.sharing.descriptors import Descriptor, private
 from tenure.engine.roster import make_parents, sync_directory
 from tenure.errors import StorageError
 
-__all__ = ["SharedDirectory"]
+__all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
+NO_GENERATION = 1  # before the first welcome, and with a holder of release 3757888
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
@@ -41,6 +45,7 @@ class SharedDirectory:
             if identity is None and not self.path.exists():
                 make_parents(self.path)
                 self.path.mkdir(0o700, exist_ok=True)
+                keep_owner(self.path)
                 sync_directory(self.path.parent)
             self._handle = open_directory(self.path, identity)
         except OSError as error:
@@ -54,8 +59,7 @@ class SharedDirectory:
 
     def unusable(self, error: OSError) -> StorageError:
         """Return the error to raise for a failed system call."""
-        remedy = "; all processes that share it must run as its owner" if isinstance(error, PermissionError) else ""
-        message = f"cannot share {self.path}: {error.strerror or error}{remedy}"
+        message = f"cannot share {self.path}: {error.strerror or error}{owner_of(self.path / SOCKET, error.errno)}"
         return StorageError(message, path=str(self.path), errno=error.errno)
 
     def claim(self) -> Descriptor | None:
@@ -67,25 +71,26 @@ class SharedDirectory:
             return None
         return claim
 
-    def mark_attached(self, attached: bool) -> None:
-        """Tell other processes whether this one would take the member over."""
-        self._file_lock(fcntl.F_OFD_SETLK, fcntl.F_RDLCK if attached else fcntl.F_UNLCK)
+    def mark_attached(self, generation: int | None) -> None:
+        """Tell other processes that this one would take the member over; with None, that it would not."""
+        if generation is None:
+            file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK)
+            return
+        file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_RDLCK, (generation, 1))
+        for others in all_but(generation):
+            file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, others)
 
     def has_attached(self) -> bool:
         """Whether another process would take the member over."""
-        return self._file_lock(fcntl.F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
+        return file_lock(self._handle, fcntl.F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
 
-    def _file_lock(self, command: int, kind: int) -> int:
-        try:
-            return int(FILE_LOCK.unpack(fcntl.fcntl(self._handle, command, FILE_LOCK.pack(kind, 0, 0, 0, 0)))[0])
-        except OSError:  # this file system has no such locks, so any process may take over
-            return fcntl.F_UNLCK
-
-    def connect(self) -> socket.socket | None:
+    def connect(self, *, to_greeter: bool = False) -> socket.socket | None:
         """Connect to the holder; None if none accepts connections now."""
         connection = private(lambda: socket.socket(socket.AF_UNIX))
         connection.setblocking(False)
         try:
+            if to_greeter:
+                connection.bind("")  # the kernel chooses an address, which is all that the greeter looks at
             connection.connect(str(self._socket))
         except OSError as error:
             connection.close()
@@ -100,6 +105,7 @@ class SharedDirectory:
         self.remove_socket()
         listener.bind(str(self._socket))
         self._socket.chmod(0o600)
+        keep_owner(self._socket)
         listener.listen(socket.SOMAXCONN)
 
     def has_data(self) -> bool:
@@ -114,6 +120,28 @@ class SharedDirectory:
         """Remove the socket's file, if possible."""
         with contextlib.suppress(OSError):
             self._socket.unlink()
+
+
+def new_generation() -> int:
+    """Return the generation of a new holder."""
+    return NO_GENERATION + 1 + (int.from_bytes(os.urandom(8)) >> 4)
+
+
+def have_all_returned(claim: Descriptor, generation: int) -> bool:
+    """Whether no process is left that has yet to attach to this generation's holder."""
+    return all(file_lock(claim, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, one) == fcntl.F_UNLCK for one in all_but(generation))
+
+
+def all_but(generation: int) -> list[tuple[int, int]]:
+    return [(0, generation), (generation + 1, 0)]
+
+
+def file_lock(directory: Descriptor, command: int, kind: int, span: tuple[int, int] = (0, 0)) -> int:
+    """`span` is an offset and a length; the length 0 has no end."""
+    try:
+        return int(FILE_LOCK.unpack(fcntl.fcntl(directory, command, FILE_LOCK.pack(kind, 0, *span, 0)))[0])
+    except OSError:  # this file system has no such locks, so any process may take over
+        return fcntl.F_UNLCK
 
 
 def open_directory(path: Path, identity: tuple[int, int] | None) -> Descriptor:

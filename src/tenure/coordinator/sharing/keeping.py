@@ -17,28 +17,31 @@ import stat
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from tenure._forks import is_uwsgi_master
 from tenure.coordinator.sharing.descriptors import fill_standard_streams, private_pair
-from tenure.coordinator.sharing.directory import SharedDirectory
+from tenure.coordinator.sharing.directory import SharedDirectory, have_all_returned
 from tenure.coordinator.sharing.holder import Holder
 from tenure.coordinator.sharing.messages import receive, send
+from tenure.coordinator.sharing.succession import Plan, this_build, this_service
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from tenure.coordinator.sharing.descriptors import Descriptor
+    from tenure.coordinator.sharing.succession import Build, Guest
 
 __all__ = ["main", "start_keeper"]
 
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
 MOST_RECORDS = 1000  # of the log that wait for an attached process to read them
+MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
+LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
 
 
-def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mapping[str, Any]) -> socket.socket:
+def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> socket.socket:
     """Start a keeper and return a connection to it, which ends if it cannot open the member.
 
     Raises:
@@ -63,7 +66,7 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, arguments: Mappi
         if not is_uwsgi_master():  # which reaps its children itself
             with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
                 threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
-        send(ours, arguments, [claim.fileno()])
+        send(ours, plan.plain(), [claim.fileno()])
     except BaseException:
         ours.close()
         theirs.close()
@@ -100,43 +103,72 @@ class Records(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         with contextlib.suppress(queue.Full):
-            self.waiting.put_nowait((record.name, record.levelno, self.format(record)))
+            self.waiting.put_nowait((record.name, record.levelno, self.format(record)[:MAX_RECORD_CHARACTERS]))
 
 
 class Keeper(Holder):
-    """A holder that knows when the last process has left."""
+    """A holder that ends when the last process has left, or when another keeper would serve them better."""
 
     def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
-        arguments, (claim,) = receive(starter)
-        self._changed = threading.Condition()
-        self._attached = {starter: False}  # whether each takes log records; none does before its welcome
-        self._deserted = False
-        super().__init__(directory, claim, arguments)
+        plan, (claim,) = receive(starter)
+        self._starter = starter
+        self._awaits_starter = True
+        self._service = this_service()
+        self._terminated_at: float | None = None
+        super().__init__(directory, claim, Plan.from_plain(plan))
         self.serve(starter)
 
-    def _welcome(self, connection: socket.socket, *, takes_records: bool) -> None:
-        with self._changed:
-            if self._deserted:
-                raise ConnectionError("the keeper is ending")
-            super()._welcome(connection, takes_records=takes_records)
-            self._attached[connection] = takes_records
-            self._changed.notify_all()
+    def _welcome(self, connection: socket.socket, guest: Guest) -> None:
+        if self.closing:
+            raise ConnectionError("the keeper is ending")
+        super()._welcome(connection, guest)
+        if connection is self._starter:
+            self._awaits_starter = False
+            if guest.build is not None:  # its files may have been replaced, but it could only start this build again
+                self._builds.add(guest.build)
 
     def _forget(self, connection: socket.socket) -> None:
         with self._changed:
-            if self._attached.pop(connection, None) is not None and not self._attached:
+            if connection is self._starter:
+                self._awaits_starter = False
+            if not self.closing and not self._awaits_starter and self._guests.keys() <= {connection}:
                 # Left open until this process exits: the last `close()` returns only when the directory is free.
                 connection.detach()
-                self._deserted = True
+                self.closing = True
                 self._changed.notify_all()
-        super()._forget(connection)
+            super()._forget(connection)
+
+    def _candidates(self) -> list[Guest]:
+        candidates = super()._candidates()
+        if self._terminated_at is not None:  # a keeper of the ending service would hold it up again
+            candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
+        return [guest for guest in candidates if has_files(guest.build)] or candidates
+
+    def _is_of_another_service(self, guest: Guest) -> bool:
+        return guest.service not in (None, self._service)
+
+    def _reason_to_leave(self) -> str | None:
+        if self._awaits_starter:
+            return None
+        candidates = self._candidates()
+        if self._terminated_at is not None and (
+            any(map(self._is_of_another_service, candidates))
+            or time.monotonic() > self._terminated_at + LAST_REQUESTS_S
+        ):
+            return "its keeper has got SIGTERM"
+        if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
+            return "the files of its keeper were deleted"
+        is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
+        if is_obsolete and have_all_returned(self._claim, self._generation):
+            return "no attached process runs the same installation of tenure as its keeper"
+        return super()._reason_to_leave()
 
     def run(self, records: Records) -> None:
-        """Serve until no process is attached."""
+        """Serve until no process is attached, or until the member is handed over."""
         threading.Thread(target=self._forward, args=(records,), name="tenure-log", daemon=True).start()
         threading.Thread(target=self._await_signals, name="tenure-signals", daemon=True).start()
         with self._changed:
-            self._changed.wait_for(lambda: self._deserted)
+            self._changed.wait_for(lambda: self.closing)
         self.close()
 
     def _forward(self, records: Records) -> None:
@@ -144,7 +176,9 @@ class Keeper(Holder):
             record = records.waiting.get()
             with contextlib.suppress(OSError):
                 with self._changed:
-                    ready = self._changed.wait_for(lambda: [one for one, ready in self._attached.items() if ready])
+                    ready = self._changed.wait_for(
+                        lambda: [one for one, guest in self._guests.items() if guest.takes_records]
+                    )
                     copy = ready[0].dup()  # its own thread may close the original meanwhile
                 with copy:
                     send(copy, record)
@@ -154,9 +188,16 @@ class Keeper(Holder):
         engine = self.engine
         while True:
             if signal.sigwait(SIGNALS) == signal.SIGTERM:
+                self._terminated_at = self._terminated_at or time.monotonic()
+                self._reconsider()
                 with contextlib.suppress(TenureError):  # it does not lead, or no other member can
-                    if len(engine.configuration().voters) > 1:
+                    if not self.closing and len(engine.configuration().voters) > 1:
                         engine.transfer_leadership()
+
+
+def has_files(build: Build | None) -> bool:
+    """Whether a build is known to be still installed."""
+    return build is not None and os.access(build[1], os.F_OK)
 
 
 def main() -> NoReturn:

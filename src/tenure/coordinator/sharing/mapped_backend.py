@@ -12,7 +12,7 @@ from tenure._forks import PerProcess
 from tenure._store.lease_reads import ReaderCell
 from tenure._store.reading import UNDECIDED
 from tenure.coordinator import commands
-from tenure.coordinator.alarm import Alarm, watcher_of
+from tenure.coordinator.alarm import Alarm, Watch
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, left_of
 from tenure.coordinator.cursors import check_cursor_async, with_checked_cursor
@@ -37,12 +37,12 @@ PASS_S = 0.001  # the member may answer a fence before the end of the pass in wh
 class MappedBackend(SocketBackend):
     """One `tenure.open(..., shared=True)`. After a takeover or a fork, its next read picks up the new mapping."""
 
-    def __init__(self, directory: SharedDirectory, arguments: MemberArguments) -> None:
+    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
         self._cell = ReaderCell()
         self.lease_source = (None, self._cell)
         self._alarm = PerProcess(lambda: Alarm(self._watched))
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
-        super().__init__(directory, arguments)
+        super().__init__(directory, arguments, is_copy=is_copy)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `SharedStore.close`."""
@@ -91,6 +91,11 @@ class MappedBackend(SocketBackend):
         elif now_s() - missing[1] > welcome["call_timeout_s"]:
             raise Closed("the member has ended, and no process has taken over within call_timeout_s")
         return reader
+
+    def _watch(self, reader: Reader, first: bytes, end: bytes | None, after: Place) -> Watch:
+        watch = Watch(reader, first, end, after)
+        self.link().watches[watch] = None
+        return watch
 
     def count(self) -> int:
         """See `Backend`. It takes a fence, since a new holder begins with an older state."""
@@ -160,7 +165,7 @@ class MappedBackend(SocketBackend):
         reader = self._reader() or self._fenced(None)
         if reader is None:
             return super().changes(first, end, after)
-        changes = self._alarm.get().changes(watcher_of(reader, first, end, after))
+        changes = self._alarm.get().changes(self._watch(reader, first, end, after))
         return with_checked_cursor(self, reader, after, changes)
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
@@ -210,7 +215,7 @@ class MappedBackend(SocketBackend):
         if reader is None:
             changes = super().changes_for_asyncio(first, end, place)
         else:
-            changes = self._alarm.get().changes_for_asyncio(watcher_of(reader, first, end, place))
+            changes = self._alarm.get().changes_for_asyncio(self._watch(reader, first, end, place))
         del reader  # it would keep the first holder's memory for as long as the watch lasts
         async for change in changes:
             yield change

@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from tenure import errors
+from tenure.config import refuse
 from tenure.coordinator.sharing import descriptors
 from tenure.coordinator.sharing.descriptors import Descriptor, private
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status
@@ -22,7 +23,7 @@ from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["PROTOCOL", "receive", "send", "send_descriptors"]
+__all__ = ["PROTOCOL", "check_plain", "framed", "receive", "receive_descriptors", "send", "send_descriptors"]
 
 PROTOCOL = 1  # of these messages and of channels; it changes only if two versions cannot work together
 SIZE_BYTES = 4
@@ -40,31 +41,51 @@ class Unpickler(pickle.Unpickler):
         return ALLOWED[module, name]
 
 
-def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[int]) -> None:
-    """Send a few bytes together with copies of descriptors."""
+def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[int], flags: int = 0) -> int:
+    """Send bytes together with copies of descriptors. Returns how many bytes were sent."""
     rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", numbers))] if numbers else []
-    connection.sendmsg([data], rights, socket.MSG_NOSIGNAL)
+    return connection.sendmsg([data], rights, socket.MSG_NOSIGNAL | flags)
 
 
-def send(connection: socket.socket, message: object, numbers: Sequence[int] = ()) -> None:
-    """Send a message, and copies of descriptors."""
+def framed(message: object) -> bytes:
+    """Return the bytes of a message."""
     body = pickle.dumps(message, 5)
-    send_descriptors(connection, len(body).to_bytes(SIZE_BYTES, "little"), numbers)
-    connection.sendall(body, socket.MSG_NOSIGNAL)
+    return len(body).to_bytes(SIZE_BYTES, "little") + body
 
 
-def receive(connection: socket.socket) -> tuple[Any, list[Descriptor]]:
-    """Wait for a message and its descriptors. Raises `OSError` at the end of the connection."""
+def check_plain(name: str, value: object) -> None:
+    """Refuse an argument that another process could not read."""
+    try:
+        Unpickler(io.BytesIO(pickle.dumps(value, 5))).load()
+    except (errors.InvalidArgument, pickle.PicklingError, TypeError, AttributeError):
+        raise refuse(name, f"a {type(value).__name__} cannot be passed between processes: use built-in types") from None
+
+
+def send(connection: socket.socket, message: object, numbers: Sequence[int] = (), *, flags: int = 0) -> None:
+    """Send a message, and copies of descriptors. Below 32 KiB it leaves in one piece, so any thread may send."""
+    data = framed(message)
+    if (sent := send_descriptors(connection, data, numbers, flags)) < len(data):
+        connection.sendall(data[sent:], socket.MSG_NOSIGNAL)
+
+
+def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descriptor]]:
+    """Wait for a few bytes and the descriptors that come with them."""
     numbers = array.array("i")
     connection.recv(1, socket.MSG_PEEK)  # waits here, where it does not delay forks
     with descriptors.opening.get():
         room = socket.CMSG_SPACE(MOST_DESCRIPTORS * numbers.itemsize)
-        size, rights, flags, _ = connection.recvmsg(SIZE_BYTES, room, socket.MSG_CMSG_CLOEXEC)
+        first, rights, flags, _ = connection.recvmsg(SIZE_BYTES, room, socket.MSG_CMSG_CLOEXEC)
         for _, _, data in rights:
             numbers.frombytes(data)
         received = [private(partial(Descriptor, number)) for number in numbers]
     if flags & socket.MSG_CTRUNC:
         raise OSError("this process has too many open files")
+    return first, received
+
+
+def receive(connection: socket.socket) -> tuple[Any, list[Descriptor]]:
+    """Wait for a message and its descriptors. Raises `OSError` at the end of the connection."""
+    size, received = receive_descriptors(connection)
     size += exactly(connection, SIZE_BYTES - len(size))
     return Unpickler(io.BytesIO(exactly(connection, int.from_bytes(size, "little")))).load(), received
 

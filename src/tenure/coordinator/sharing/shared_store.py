@@ -54,11 +54,11 @@ class SharedStore(Store):
     engine: Any  # a `SharedEngine`
     _backend: MappedBackend
 
-    def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments) -> None:
+    def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments, *, is_copy: bool = False) -> None:
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path
-        self._bind(MappedBackend(shared, arguments))
+        self._bind(MappedBackend(shared, arguments, is_copy=is_copy))
         self.engine = SharedEngine(self._backend)
 
     @property
@@ -100,4 +100,4 @@ class SharedStore(Store):
 
 
 def reopen(directory: str, arguments: Mapping[str, Any]) -> SharedStore:
-    return SharedStore(directory, MemberArguments.from_plain(arguments))
+    return SharedStore(directory, MemberArguments.from_plain(arguments), is_copy=True)

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.local_front import CALL, FENCE
-from tenure.config import check_seconds
+from tenure.config import check_seconds, checked_config, refuse
+from tenure.coordinator.arguments import IDENTITY, differences
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import outcome
@@ -22,13 +24,14 @@ from tenure.coordinator.repetitions import as_repetition
 from tenure.coordinator.sessions import REPEATED_S
 from tenure.coordinator.sharing.channels import NOT_SENT
 from tenure.coordinator.sharing.link import POLL_S, links_of_process
-from tenure.coordinator.sharing.messages import receive, send
+from tenure.coordinator.sharing.messages import check_plain, receive, send
+from tenure.engine.cluster_name import cluster_uuid
 from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
 from tenure.engine.protocol import ProposalResult
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from tenure.coordinator.arguments import MemberArguments
     from tenure.coordinator.backend import HeldState
@@ -37,6 +40,8 @@ if TYPE_CHECKING:
     from tenure.coordinator.sharing.link import Link
 
 __all__ = ["SocketBackend"]
+
+logger = logging.getLogger("tenure.sharing")
 
 OPEN_S = 120.0  # for another process to load the member's data
 ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
@@ -51,9 +56,13 @@ TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 class SocketBackend(CommandReads):
     """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
 
-    def __init__(self, directory: SharedDirectory, arguments: MemberArguments) -> None:
+    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
+        """The `arguments` of a copy are those that the member once had, so they must not change it back."""
+        given = checked_plain(arguments)
+        asked = {name: value for name, value in given.items() if name in IDENTITY or not is_copy}
+        self._request = (time.time_ns(), asked)
         self._closed = False
-        self._link = link = links_of_process().acquire(directory, arguments.plain(), {})
+        self._link = link = links_of_process().acquire(directory, given, {}, self._request)
         try:
             deadline = now_s() + OPEN_S
             link.tend()
@@ -63,10 +72,10 @@ class SocketBackend(CommandReads):
                 if link.opening:
                     deadline = now_s() + OPEN_S
                 if now_s() > deadline:
-                    raise Timeout(f"the process that holds the member of {directory.path} does not answer")
+                    raise Timeout(f"cannot attach to {directory.path}: {link.delay or 'its holder does not answer'}")
                 time.sleep(POLL_S)
                 link.tend()
-            arguments.check_against(link.welcome["arguments"], link.welcome["pid"])
+            compare(asked, link.welcome)
         except BaseException:
             self.close()
             raise
@@ -78,7 +87,7 @@ class SocketBackend(CommandReads):
             links = links_of_process()
             with links.lock:
                 if not self._link.here[0]:
-                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome)
+                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome, self._request)
         if self._link.has_no_thread:
             self._link.tend()
         return self._link
@@ -106,7 +115,7 @@ class SocketBackend(CommandReads):
         links = links_of_process()
         with links.lock:
             was_closed, self._closed = self._closed, True
-            is_last = not was_closed and self._link.here[0] and links.release(self._link)
+            is_last = not was_closed and self._link.here[0] and links.release(self._link, self._request)
         if is_last:
             self._link.close(graceful=graceful, timeout=timeout)
 
@@ -169,12 +178,40 @@ class SocketBackend(CommandReads):
                 return ask_once(
                     attempts.link, (name, arguments, named), max(0.0, attempts.deadline - now_s()) + ANSWER_S
                 )
-            except Closed:
-                pass
+            except Closed as error:
+                reason = str(error).encode() if attempts.link.attachment else b""
             except OSError as error:
                 if not repeatable:
                     raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
-            time.sleep(attempts.failed(Code.CLOSED))
+                reason = b""
+            time.sleep(attempts.failed(Code.CLOSED, reason))
+
+
+def checked_plain(arguments: MemberArguments) -> dict[str, Any]:
+    """Return `arguments.plain()`, after the checks that the holder needs to compare them."""
+    given = arguments.plain()
+    if not isinstance(given.get("config", {}), dict):
+        checked_config(arguments.config)
+    if "cluster" in given:
+        cluster_uuid(given["cluster"])
+    for name, value in given.items():
+        check_plain(name, value)
+    return given
+
+
+def compare(given: Mapping[str, Any], welcome: Mapping[str, Any]) -> None:
+    """Refuse the arguments of another member, and warn of other differences."""
+    found = differences(given, welcome["arguments"])
+    there = f"in process {welcome['pid']}, which holds the member"
+    for name, difference in found.items():
+        if name in IDENTITY:
+            raise refuse(name, f"{difference} {there}. Leave the argument out, or use another directory")
+    if not found:
+        return
+    outlook = "The member is opened again with the new arguments once no process with the old ones is left"
+    if (refusal := welcome.get("refusal")) is not None and not differences(given, refusal[0]):
+        outlook = f"The member could not be opened with the new arguments: {refusal[2]}"
+    logger.warning("%s %s. %s", "; ".join(f"{name}: {text}" for name, text in found.items()), there, outlook)
 
 
 def ask_once(link: Link, call: object, timeout_s: float) -> Any:
@@ -268,7 +305,7 @@ class Attempts:
         if self.link.trouble is not None:
             return f"; no process can open the member: {self.link.trouble}"
         if self.link.attachment is None:
-            return "; the member is moving to another process"
+            return f"; {self.link.delay or 'the member is moving to another process'}"
         if reason:
             return f"; this process cannot connect to the member: {reason.decode()}"
         until, text = self.link.obstacle

@@ -1,0 +1,159 @@
+"""`Greeter`: accepts the connections to `member.sock` in a thread that never needs the GIL.
+
+The holder of a shared member may be a worker, which keeps the GIL for as long as one long call lasts. Its Python threads cannot
+welcome a new process meanwhile. That process then connects again, from a socket that has an address. Such a connection gets a
+prepared welcome from this thread, with the same descriptors. Every other connection is passed on to Python.
+"""
+
+cimport cython
+from libc.errno cimport ESRCH
+from libc.stdlib cimport calloc, free
+from posix.unistd cimport usleep
+
+from tenure._core.posix cimport EAGAIN, close, errno, getpid, pthread_join, pthread_t, thread_start
+from tenure._core.reserve cimport RANK_VITAL, takes_reserve
+from tenure._host.exporter cimport Admission, export_admit, export_of
+from tenure._net.socket cimport SHUT_RDWR, SOCK_CLOEXEC, accept4, shutdown, sockaddr, sockaddr_storage, socklen_t
+
+import os
+
+
+cdef extern from * nogil:
+    """
+    #include <poll.h>
+    #include <pthread.h>
+    #include <string.h>
+    #include <sys/socket.h>
+    static void send_with_descriptors(int to, const char* bytes, size_t size, const int* fds, size_t count) noexcept {
+        alignas(cmsghdr) char control[CMSG_SPACE(3 * sizeof(int))] = {};
+        iovec data = {const_cast<char*>(bytes), size};
+        msghdr message = {};
+        message.msg_iov = &data;
+        message.msg_iovlen = 1;
+        message.msg_control = control;
+        message.msg_controllen = CMSG_SPACE(count * sizeof(int));
+        cmsghdr* head = CMSG_FIRSTHDR(&message);
+        head->cmsg_level = SOL_SOCKET;
+        head->cmsg_type = SCM_RIGHTS;
+        head->cmsg_len = CMSG_LEN(count * sizeof(int));
+        memcpy(CMSG_DATA(head), fds, count * sizeof(int));
+        sendmsg(to, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+    }
+    static bool await_connection(int listener) noexcept {
+        pollfd arrivals = {listener, POLLIN, 0};
+        return poll(&arrivals, 1, -1) < 0 || arrivals.revents == POLLIN;
+    }
+    static pthread_mutex_t forks = PTHREAD_MUTEX_INITIALIZER;
+    static void delay_forks() noexcept { pthread_mutex_lock(&forks); }
+    static void allow_forks() noexcept { pthread_mutex_unlock(&forks); }
+    static int watch_forks() noexcept { return pthread_atfork(delay_forks, allow_forks, allow_forks); }
+    """
+    # At most three. After a failure the other process sees its connection end, and connects again.
+    void send_with_descriptors(int to, const char* bytes, size_t size, const int* fds, size_t count) noexcept
+    bint await_connection(int listener) noexcept        # False: the listener was shut down
+    void delay_forks() noexcept
+    void allow_forks() noexcept
+    int watch_forks() noexcept
+
+cdef enum:
+    RETRY_US = 20000            # without descriptors
+
+cdef struct Greeting:
+    int listener
+    int to_python
+    int door
+    void* export                # null: the store cannot be shared
+    const char* welcome
+    size_t welcome_bytes
+
+if watch_forks() != 0:
+    raise MemoryError("no memory for a fork handler")
+
+
+cdef void greet(const Greeting* g, int connection) noexcept nogil:
+    cdef Admission memory
+    cdef int fds[3]
+    cdef int failure = ESRCH if g.export == NULL else export_admit(g.export, &memory)
+    fds[0] = g.door
+    if failure == ESRCH:
+        send_with_descriptors(connection, g.welcome, g.welcome_bytes, fds, 1)
+    elif failure == 0:
+        fds[1], fds[2] = memory.store_fd, memory.slots_fd
+        send_with_descriptors(connection, g.welcome, g.welcome_bytes, fds, 3)
+        close(memory.store_fd)
+        close(memory.slots_fd)
+
+
+cdef bint accept_one(const Greeting* g) noexcept nogil:
+    """False: the process lacks descriptors or memory."""
+    cdef sockaddr_storage address
+    cdef socklen_t bytes = sizeof(address)
+    cdef int connection = accept4(g.listener, <sockaddr*>&address, &bytes, SOCK_CLOEXEC)
+    if connection < 0:
+        return errno == EAGAIN
+    if bytes <= sizeof(address.ss_family):
+        send_with_descriptors(g.to_python, b"\0", 1, &connection, 1)
+    elif not takes_reserve(connection, RANK_VITAL):
+        greet(g, connection)
+    close(connection)
+    return True
+
+
+cdef void* greeter_body(void* argument) noexcept nogil:
+    cdef const Greeting* g = <const Greeting*>argument
+    cdef bint accepted
+    while await_connection(g.listener):
+        delay_forks()           # A3: a child's copy of a connection would hide the holder's end
+        accepted = accept_one(g)
+        allow_forks()
+        if not accepted:
+            usleep(RETRY_US)
+    return NULL
+
+
+@cython.final
+@cython.no_gc_clear             # its thread uses what it keeps
+cdef class Greeter:
+    """Serves a listening socket that does not block. The caller keeps all descriptors open until `close`."""
+    cdef Greeting* greeting
+    cdef pthread_t thread
+    cdef int pid
+    cdef tuple kept
+
+    def __cinit__(self, int listener, int to_python, int door, exporter, bytes welcome not None):
+        """
+        Args:
+            listener: the socket.
+            to_python: a datagram socket, which gets one message for each connection that Python serves.
+            door: that of the `LocalFrontEnd`.
+            exporter: the store's `Exporter`, or None.
+            welcome: the bytes of the message.
+        """
+        cdef void* export = NULL if exporter is None else export_of(exporter)
+        cdef Greeting* g = <Greeting*>calloc(1, sizeof(Greeting))
+        cdef int failure
+        if g == NULL:
+            raise MemoryError("no memory to accept attached processes")
+        g[0] = Greeting(listener, to_python, door, export, welcome, len(welcome))
+        self.kept = (exporter, welcome)
+        self.pid = getpid()
+        failure = thread_start(&self.thread, b"tenure-greeter", 0, greeter_body, g)
+        if failure != 0:
+            free(g)
+            raise OSError(failure, os.strerror(failure))
+        self.greeting = g
+
+    cdef void end(self) noexcept:
+        cdef Greeting* g = self.greeting
+        self.greeting = NULL
+        if g != NULL and self.pid == getpid():
+            shutdown(g.listener, SHUT_RDWR)
+            pthread_join(self.thread, NULL)     # it never waits for anything but the listener
+        free(g)
+
+    def __dealloc__(self):
+        self.end()
+
+    def close(self) -> None:
+        """Shut the listener down and end the thread. May be repeated. In a forked child it does nothing."""
+        self.end()

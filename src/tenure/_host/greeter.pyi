@@ -1,0 +1,8 @@
+from typing import Self, final
+
+from tenure._host.exporter import Exporter
+
+@final
+class Greeter:
+    def __new__(cls, listener: int, to_python: int, door: int, exporter: Exporter | None, welcome: bytes) -> Self: ...
+    def close(self) -> None: ...

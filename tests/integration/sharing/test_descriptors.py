@@ -1,0 +1,169 @@
+"""A process has only so many descriptors. Connections leave the member some, and a lack of them passes."""
+
+from __future__ import annotations
+
+import contextlib
+import resource
+import signal
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import OPEN, until
+from tests.ports import free_addresses
+
+import tenure
+from tenure.coordinator.sharing import attachment, socket_backend
+from tenure.errors import Timeout
+
+pytestmark = pytest.mark.timeout(120)
+
+LIMIT = 128
+SMALL_FILES = "config=tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, call_timeout_s=40)"
+TAKE_ALL = """
+taken = []
+try:
+    while True:
+        taken.append(os.dup(0))
+except OSError:
+    pass
+"""
+RELEASE_ALL = "for one in taken: os.close(one)"
+
+
+def limit(process):
+    resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (LIMIT, LIMIT))
+
+
+def descriptors(process):
+    return {int(one.name) for one in Path(f"/proc/{process.pid}/fd").iterdir()}
+
+
+def is_closed(connection):
+    try:
+        return not connection.recv(100, socket.MSG_DONTWAIT)
+    except BlockingIOError:
+        return False
+    except ConnectionError:
+        return True
+
+
+@pytest.mark.parametrize("limited", [True, False])
+def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, directory, limited):
+    holder, other = worker(), worker()
+    holder.do(f"store = tenure.open(directory, shared=True, {SMALL_FILES})")
+    if limited:
+        limit(holder)
+    before = len(descriptors(holder))
+
+    def take():
+        with store.lock("job", ttl=100):
+            store.increment("turns")
+
+    with tenure.open(directory, shared=True) as store, ThreadPoolExecutor(150) as pool:
+        attached = store._backend.attachment(None)
+        with store.lock("job", ttl=100):
+            waiting = [pool.submit(take) for _ in range(150)]
+            until(lambda: attached._common and len(attached._common._pending) >= 150 - attachment.MAX_CHANNELS)
+            assert len(descriptors(holder)) < before + attachment.MAX_CHANNELS + 10
+            other.do(OPEN)
+            assert other.do("for _ in range(8): store['page'] = bytes(50_000)") is None
+            assert other.do("asyncio.run(store.aio.increment('n'))") == 1
+            with pytest.raises(Timeout):
+                store.lock("job", timeout=0.05).__enter__()
+        for one in waiting:
+            one.result()
+        assert store["turns"] == b"150"
+
+
+def test_threads_on_the_common_channel_survive_a_takeover_and_an_interruption(holder, store, monkeypatch):
+    monkeypatch.setattr(attachment, "MAX_CHANNELS", 0)
+
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    former = signal.signal(signal.SIGUSR1, interrupt)
+    try:
+        holder.do("held = store.lock('job', ttl=100); held.__enter__(); None")
+        threading.Timer(0.2, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+        with pytest.raises(KeyboardInterrupt):
+            store.lock("job", ttl=100).__enter__()
+    finally:
+        signal.signal(signal.SIGUSR1, former)
+    holder.do("held.__exit__(None, None, None)")
+    with store.lock("job", timeout=40):
+        store["large"] = bytes(3 << 20)
+    with ThreadPoolExecutor(8) as pool:
+        counts = [pool.submit(store.increment, "n") for _ in range(300)]
+        counts[100].result()
+        holder.kill()
+        assert sorted(one.result() for one in counts) == list(range(1, 301))
+
+
+def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
+    def write():
+        store["page"] = bytes(50_000)
+        return store.increment("n")
+
+    holder = worker()
+    holder.do(f"store = tenure.open(directory, shared=True, {SMALL_FILES}); store.increment('n')")
+    limit(holder)
+    holder.do("import logging, io; logging.basicConfig(stream=(log := io.StringIO()))")
+    with tenure.open(directory, shared=True) as store, ThreadPoolExecutor() as pool:
+        store.increment("n")
+        holder.do(TAKE_ALL)
+        holder.do("snapshot = threading.Thread(target=store._backend.link()._holder.engine.take_snapshot)")
+        holder.do("snapshot.start()")
+        writes = pool.submit(lambda: [write() for _ in range(8)])
+        until(lambda: "too many files are open" in holder.do("log.getvalue()"))
+        holder.do(RELEASE_ALL)
+        assert writes.result() == list(range(3, 11))
+        holder.do("snapshot.join()")
+        status = store.engine.status()
+        assert (status.failure, status.counters["snapshots_failed"]) == (None, 0)
+
+
+def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directory):
+    member = worker()
+    member.do(f"store = tenure.open(directory, {SMALL_FILES}); store['kept'] = b'1'")
+    limit(member)
+    member.do(TAKE_ALL)
+    assert member.do("for _ in range(8): store.set('page', bytes(50_000), timeout=0.3)").startswith("OutcomeUnknown")
+    assert member.do("store.close(timeout=0.1)") is None
+    with tenure.open(directory) as store:
+        assert store["kept"] == b"1"
+
+
+def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holder, directory, monkeypatch):
+    limit(holder)
+    holder.do(TAKE_ALL + "for _ in range(3): os.close(taken.pop())")
+    with monkeypatch.context() as patch:
+        patch.setattr(socket_backend, "OPEN_S", 1.5)
+        with pytest.raises(Timeout, match="too many open files"):
+            tenure.open(directory, shared=True)
+    threading.Timer(0.1, holder.do, [RELEASE_ALL]).start()
+    with tenure.open(directory, shared=True) as store:
+        assert store._backend.attachment(None).mapped
+        assert store.increment("n") == 1
+
+
+@pytest.mark.parametrize("listener", ["peers", "redis", "admin", "dynamodb"])
+def test_no_listener_takes_the_last_descriptors(worker, listener):
+    address = dict(zip(["peers", "redis", "admin", "dynamodb"], free_addresses(range(4)).values(), strict=True))
+    member = worker()
+    member.do(f"""
+from tenure.adapters import dynamodb
+address = {address}
+group = dict(cluster="shop", members={{1: address["peers"]}})
+store = tenure.open(directory, **group, redis=address["redis"], admin=address["admin"])
+server = dynamodb.serve(store, address["dynamodb"])
+""")
+    limit(member)
+    member.do(TAKE_ALL + "for _ in range(2): os.close(taken.pop())")
+    host, port = address[listener].split(":")
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(3)]
+        until(lambda: all(map(is_closed, clients)))
+        assert member.do("store.engine.take_snapshot(timeout=20) and None") is None

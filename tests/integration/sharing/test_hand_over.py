@@ -1,0 +1,226 @@
+"""The member follows a deployment: other arguments, another installation, the end of the keeper's service."""
+
+from __future__ import annotations
+
+import enum
+import os
+import pickle
+import shutil
+import signal
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, until
+from tests.ports import free_addresses
+
+import tenure
+from tenure._storage.directory import identity_of
+from tenure.coordinator.sharing import link
+from tenure.errors import InvalidArgument, OutcomeUnknown, TooLarge
+
+pytestmark = pytest.mark.timeout(120)
+
+SMALL = tenure.Config(call_timeout_s=40, max_unit_bytes=1000)
+
+
+def is_small(store):
+    """Whether the member runs with `SMALL`."""
+    try:
+        store.set("probe", bytes(2000), timeout=40)
+    except TooLarge:
+        return True
+    except OutcomeUnknown as error:  # it was sent to the former holder first
+        return isinstance(error.__cause__, TooLarge)
+    return False
+
+
+def starts(directory):
+    return identity_of(directory)[2]
+
+
+def installed_copy(folder):
+    """Return the launcher of a worker that runs a copy of this installation."""
+    source = Path(tenure.__file__).parent
+
+    def copy(file, target):
+        os.symlink(file, target) if file.endswith(".so") else shutil.copy2(file, target)  # noqa: PTH211
+
+    shutil.copytree(source, folder / "tenure", copy_function=copy)
+    return ["env", f"PYTHONPATH={folder}"]
+
+
+def test_a_changed_setting_applies_when_the_last_old_process_has_left(worker, directory, caplog):
+    old = [worker(), worker()]
+    given = "config=tenure.Config(call_timeout_s=40), redis='127.0.0.1:0', redis_password='sesame'"
+    for one in old:
+        one.do(f"store = tenure.open(directory, shared=True, {given})")
+    bystander = worker()
+    bystander.do(OPEN)
+    with tenure.open(directory, shared=True, config=SMALL) as store:
+        assert "max_unit_bytes is 1000 here" in caplog.text
+        changes = store.watch("n")
+        old[0].finish()
+        assert store.increment("n") == 1
+        assert not is_small(store)
+        old[1].finish()
+        until(lambda: is_small(store))
+        assert bystander.do("store.increment('n')") == 2
+        assert [next(changes).value, next(changes).value] == [b"1", b"2"]
+        with tenure.connect(store.engine.redis_address, password="sesame") as client:
+            assert client["n"] == b"2"
+    assert starts(directory) == 3
+
+
+def test_a_holder_that_leaves_last_causes_one_pause(holder, directory):
+    with tenure.open(directory, shared=True, config=SMALL) as store:
+        holder.finish()
+        assert is_small(store)
+        assert starts(directory) == 2
+
+
+def test_the_newest_process_decides_even_after_a_kill(holder, worker, directory):
+    between = worker()
+    between.do("store = tenure.open(directory, shared=True, config=tenure.Config(max_unit_bytes=5000))")
+    with tenure.open(directory, shared=True, config=SMALL) as store:
+        holder.kill()
+        until(lambda: is_small(store))
+
+
+def test_a_command_with_other_arguments_changes_nothing_for_the_service(directory):
+    with tenure.open(directory, shared=True) as service:
+        with tenure.open(directory, shared=True, config=SMALL) as command:
+            assert not is_small(command)
+        assert not is_small(service)
+        assert starts(directory) == 1
+
+
+def test_a_stopped_process_with_the_old_arguments_still_counts_after_a_takeover(holder, worker, directory):
+    stopped = worker()
+    stopped.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))")
+    with tenure.open(directory, shared=True, config=SMALL) as store:
+        stopped.send_signal(signal.SIGSTOP)
+        os.waitpid(stopped.pid, os.WUNTRACED)
+        holder.kill()
+        holder.wait()
+        store.increment("n")
+        tenure.open(directory, shared=True, cluster="tenure").close()  # makes the holder reconsider
+        stopped.send_signal(signal.SIGCONT)
+        assert stopped.do("store.increment('n')") == 2
+        assert (is_small(store), starts(directory)) == (False, 2)
+
+
+def test_stores_of_one_process_count_separately_and_a_pickle_asks_for_nothing(directory):
+    old = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))
+    with old, pickle.loads(pickle.dumps(old)) as copy, tenure.open(directory, shared=True, config=SMALL):
+        assert not is_small(copy)
+        old.close()
+        until(lambda: is_small(copy))
+
+
+def test_members_does_not_change_the_membership(worker, directory):
+    addresses = free_addresses([1, 2, 3])
+    old = worker()
+    old.do(f"store = tenure.open(directory, shared=True, cluster='shop', members={ {1: addresses[1]} })")
+    with tenure.open(directory, shared=True, members=addresses, config=SMALL) as store:
+        old.finish()
+        assert is_small(store)
+        assert [one.id for one in store.engine.configuration().members] == [1]
+
+
+@pytest.mark.parametrize("name", ["redis", "admin"])
+def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(holder, directory, caplog, name):
+    with socket.create_server(("127.0.0.1", 0)) as squatter:
+        port = squatter.getsockname()[1]
+        given = {name: f"127.0.0.1:{port}"}
+        with tenure.open(directory, shared=True, config=SMALL, **given) as store:
+            holder.finish()
+            assert not is_small(store)
+            until(lambda: any(one.levelname == "ERROR" and str(port) in one.getMessage() for one in caplog.records))
+            keeper = store.holder_pid
+            with tenure.open(directory, shared=True, **given):
+                assert "could not be opened with the new arguments" in caplog.text
+            assert (store.increment("n"), store.holder_pid) == (1, keeper)
+            squatter.close()
+            with tenure.open(directory, shared=True, config=SMALL, **given, cluster="tenure") as later:
+                store.close()
+                until(lambda: is_small(later))
+                socket.create_connection(("127.0.0.1", port)).close()
+
+
+def test_arguments_that_the_holder_could_not_read_are_made_plain_or_refused(holder, directory):
+    names = enum.StrEnum("Names", ["tenure"])
+    with tenure.open(directory, shared=True, cluster=names.tenure) as store:
+        for name, value in {"redis": Path("socket"), "config": 5}.items():
+            with pytest.raises(InvalidArgument, match=f"^{name}: "):
+                tenure.open(directory, shared=True, **{name: value})
+        assert store.holder_pid == holder.pid
+
+
+def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, caplog):
+    counts, over = [], threading.Event()
+
+    def count():
+        while not over.is_set():
+            counts.append(store.increment("n", timeout=40))
+
+    former = mapped_stores()
+    with tenure.open(directory, shared=True) as store, store.lock("job", ttl=100) as lock, ThreadPoolExecutor() as pool:
+        own = mapped_stores() - former
+        running = [pool.submit(count) for _ in range(3)]
+        try:
+            until(lambda: len(counts) > 50)
+            store._backend.link()._holder.hand_over("a test says so")
+            until(lambda: [store.holder_pid] == keepers(directory))
+        finally:
+            over.set()
+        for one in running:
+            one.result()
+        assert not lock.lost.is_set()
+        assert own
+        assert not own & mapped_stores()
+    assert sorted(counts) == list(range(1, len(counts) + 1))
+    assert "is opened again, since a test says so" in caplog.text
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("end", ["processes", "files"])
+def test_a_keeper_makes_way_for_the_next_installation(holder, worker, directory, tmp_path, end):
+    old = worker(installed_copy(tmp_path / "release"))
+    old.do(OPEN)
+    holder.finish()
+    old.do("store.increment('n')")
+    with tenure.open(directory, shared=True) as store:
+        former = store.holder_pid
+        if end == "files":
+            shutil.rmtree(tmp_path / "release")
+        else:
+            old.finish()
+        until(lambda: store.holder_pid != former)
+        assert b"/release" not in Path(f"/proc/{store.holder_pid}/environ").read_bytes()
+        assert store.increment("n") == 2
+        assert starts(directory) == 3
+
+
+def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, directory, monkeypatch):
+    ending = worker()
+    ending.do(OPEN)
+    holder.finish()
+    former = ending.do("store.increment('n'); store.holder_pid")
+    monkeypatch.setattr(link, "this_service", lambda: "another service")
+    with tenure.open(directory, shared=True) as store:
+        os.kill(former, signal.SIGTERM)
+        until(lambda: former not in keepers(directory))
+        assert ending.do("store.increment('n')") == 2
+        assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{store.holder_pid}/status").read_text()
+
+
+@pytest.mark.long
+def test_on_sigterm_a_keeper_does_not_wait_for_ever_for_its_own_service(holder, store, directory):
+    holder.finish()
+    store.increment("n")
+    os.kill(former := store.holder_pid, signal.SIGTERM)
+    until(lambda: former not in keepers(directory))
+    assert store.increment("n") == 2

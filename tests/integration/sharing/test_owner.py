@@ -1,0 +1,113 @@
+"""Root writes into the directory of a service that runs as another user."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+from tests.ports import free_addresses
+
+import tenure
+from tenure.engine import recovery
+
+pytestmark = [pytest.mark.timeout(120), pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for two users")]
+
+SERVICE = (4242, 4343)
+WITHOUT_PRIVILEGES = """
+import os, sys, tenure
+tenure.open("warm", shared=True).close()  # its modules may be readable for root alone
+os.setuid(4242)
+tenure.open("data", shared=sys.argv[1] == "True")
+"""
+
+
+def owners(folder):
+    return {(one.lstat().st_uid, one.lstat().st_gid) for one in [folder, *folder.rglob("*")]}
+
+
+def give_away(folder):
+    for one in [folder, *folder.rglob("*")]:
+        os.chown(one, *SERVICE)
+
+
+@pytest.fixture
+def data(tmp_path):
+    with tenure.open(tmp_path / "data") as store:
+        store["key"] = b"value"
+    (tmp_path / "data" / "version").unlink()
+    give_away(tmp_path / "data")
+    return tmp_path / "data"
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_store_that_root_opens_keeps_its_owner(data, shared):
+    (data / "lock").unlink()
+    with tenure.open(data, shared=shared) as store:
+        store["key"] = b"other"
+        store.engine.take_snapshot()
+        assert owners(data) == {SERVICE}
+    assert owners(data) == {SERVICE}
+
+
+def test_the_owner_is_that_of_the_files_and_not_of_the_volume(data):
+    os.chown(data, 0, 0)
+    tenure.open(data).close()
+    assert set.union(*map(owners, data.iterdir())) == {SERVICE}
+
+
+def test_a_service_that_runs_as_root_keeps_its_files(tmp_path):
+    tenure.open(tmp_path).close()
+    os.chown(tmp_path, *SERVICE)
+    tenure.open(tmp_path).close()
+    assert set.union(*map(owners, tmp_path.iterdir())) == {(0, 0)}
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_new_directory_belongs_to_the_owner_of_its_parent(tmp_path, shared):
+    give_away(tmp_path)
+    tenure.open(tmp_path / "state" / "data", shared=shared).close()
+    assert owners(tmp_path) == {SERVICE}
+
+
+def test_recovery_keeps_the_owner(data):
+    recovery.recover(data, 1, "127.0.0.1:7101")
+    assert owners(data) == {SERVICE}
+
+
+@pytest.mark.long
+def test_a_restore_belongs_to_the_owner_of_its_directory(tmp_path):
+    def run(*arguments):
+        subprocess.run([sys.executable, "-m", "tenure.cli", *map(str, arguments)], check=True, capture_output=True)
+
+    admin = free_addresses([1])[1]
+    with tenure.open(tmp_path / "original", admin=admin):
+        run("backup", tmp_path / "backup", "--admin", admin)
+    (tmp_path / "restored").mkdir()
+    give_away(tmp_path / "restored")
+    run("restore", tmp_path / "backup", tmp_path / "restored")
+    assert (tmp_path / "restored" / "identity").exists()
+    assert owners(tmp_path / "restored") == {SERVICE}
+
+
+def test_a_link_does_not_give_away_a_file_elsewhere(data, tmp_path):
+    (tmp_path / "elsewhere").touch()
+    (data / "version.new").symlink_to(tmp_path / "elsewhere")
+    tenure.open(data).close()
+    assert (tmp_path / "elsewhere").stat().st_uid == 0
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize(("name", "shared"), [("members", True), ("identity", False)])
+def test_the_error_names_the_owner_of_the_file(name, shared):
+    with tempfile.TemporaryDirectory() as top:  # other users cannot enter pytest's folders
+        tenure.open(data := Path(top, "data")).close()
+        give_away(Path(top))
+        os.chown(data / name, 777, 777)
+        (data / name).chmod(0o600)
+        command = [sys.executable, "-c", WITHOUT_PRIVILEGES, str(shared)]
+        said = subprocess.run(command, cwd=top, capture_output=True, text=True, check=False).stderr
+    assert f"{name} belongs to user 777, and this process runs as 4242" in said
