@@ -7,12 +7,14 @@ import resource
 import signal
 import socket
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from tests.integration.sharing.workers import OPEN, until
 from tests.ports import free_addresses
+from tests.slowness import took_less
 
 import tenure
 from tenure.coordinator.sharing import attachment, socket_backend
@@ -50,6 +52,7 @@ def is_closed(connection):
         return True
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("limited", [True, False])
 def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, directory, limited):
     holder, other = worker(), worker()
@@ -165,5 +168,7 @@ server = dynamodb.serve(store, address["dynamodb"])
     host, port = address[listener].split(":")
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(3)]
+        begun = time.monotonic()
         until(lambda: all(map(is_closed, clients)))
+        took_less(time.monotonic() - begun, 1.0)  # a silent client is closed later in any case
         assert member.do("store.engine.take_snapshot(timeout=20) and None") is None

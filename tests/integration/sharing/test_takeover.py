@@ -182,6 +182,15 @@ def test_greenlets_start_the_keeper_too(holder, worker, directory):
     assert patched.finish() == 0
 
 
+def test_many_greenlets_share_a_connection(holder, worker):
+    pytest.importorskip("gevent", reason="no build for this interpreter")
+    patched = worker()
+    patched.do("import gevent.monkey; gevent.monkey.patch_all(ssl=False); " + OPEN)
+    counts = "sorted(one.get() for one in gevent.joinall([gevent.spawn(store.increment, 'n') for _ in range(200)]))"
+    assert patched.do(counts) == list(range(1, 201))
+    assert patched.do("store._backend.attachment(None)._common is not None")
+
+
 def test_the_keeper_logs_through_an_attached_process(worker, directory, caplog):
     first = worker()
     first.do("store = tenure.open(directory, shared=True, config=tenure.Config(fsync='never'))")

@@ -131,32 +131,31 @@ class Attachment:
         return reply
 
     def _ask_without_idle(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
-        is_crowded = len(self._channels) >= MAX_CHANNELS or now_s() < self._crowded_until
         try:
-            common = self._common_channel() if is_crowded else None
-            channel = common or Channel(self._connect(vital=is_crowded))
+            with self._lock:
+                channel = self._choose_channel()
         except OSError as error:
             self._crowded_until = now_s() + CROWDED_S
             return not_sent(error)
-        if isinstance(channel, CommonChannel):
-            return channel.ask(kind, request, deadline, is_closed)
-        self._channels.add(channel)
         reply = channel.ask(kind, request, deadline, is_closed)
-        if channel.broken or reply[0] == Code.CLOSED:
-            self._crowded_until = now_s() + CROWDED_S
-        elif len(self._idle) < MOST_IDLE:
-            self._idle.append(channel)
+        if isinstance(channel, Channel):
+            if channel.broken or reply[0] == Code.CLOSED:
+                self._crowded_until = now_s() + CROWDED_S
+            elif len(self._idle) < MOST_IDLE:
+                self._idle.append(channel)
         return reply
 
-    def _common_channel(self) -> CommonChannel | None:
-        """None if it can have no thread."""
-        with self._lock:
-            if self._common is None or self._common.broken:
-                self._common = None
-                if not is_uwsgi_master():
-                    with contextlib.suppress(RuntimeError):
-                        self._common = CommonChannel(self._connect())
-            return self._common
+    def _choose_channel(self) -> Channel | CommonChannel:
+        """Open a channel for this thread, or return the common one if there are too many."""
+        is_crowded = len(self._channels) >= MAX_CHANNELS or now_s() < self._crowded_until
+        if is_crowded and not is_uwsgi_master():
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                if self._common is None or self._common.broken:
+                    self._common = CommonChannel(self._connect())
+                return self._common
+        channel = Channel(self._connect(vital=is_crowded))
+        self._channels.add(channel)
+        return channel
 
     async def ask_for_asyncio(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """See `ask`."""

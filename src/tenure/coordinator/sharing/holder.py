@@ -275,12 +275,12 @@ class Holder:
 
     def _reconsider(self) -> None:
         with self._changed:
-            if not self.closing and self._candidates() and (reason := self._reason_to_leave()):
+            if not self.closing and (reason := self._reason_to_leave()):
                 with contextlib.suppress(RuntimeError):  # the next check tries again
                     self.hand_over(reason)
 
     def _reason_to_leave(self) -> str | None:
-        if (plan := self._next_plan()) is None:
+        if not self._candidates() or (plan := self._next_plan()) is None:
             return None
         names = ", ".join(differences(plan.arguments, self._running.arguments))
         return f"the attached processes have other arguments ({names})"

@@ -159,7 +159,7 @@ class Keeper(Holder):
         if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
             return "the files of its keeper were deleted"
         is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
-        if is_obsolete and have_all_returned(self._claim, self._generation):
+        if candidates and is_obsolete and have_all_returned(self._claim, self._generation):
             return "no attached process runs the same installation of tenure as its keeper"
         return super()._reason_to_leave()
 
