@@ -75,6 +75,7 @@ class Reopener:
                 return True
             if not self._reopening.is_due(store.engine, cause):
                 return False
+            logger.warning("the member of %s is opened again, since it has failed (%s)", store.engine.directory, cause)
             try:
                 store._open_again()
             except (TenureError, OSError, MemoryError, RuntimeError) as error:  # the last: no thread can be started

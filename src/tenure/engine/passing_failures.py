@@ -5,7 +5,6 @@ A failed member is never continued. It is closed, and a new one recovers from th
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import time
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
 
 __all__ = ["Reopening", "passing_failure"]
-
-logger = logging.getLogger("tenure.engine")
 
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
@@ -71,10 +68,4 @@ class Reopening:
             return False
         self._attempt_s, self._due_s = now, None
         self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
-        logger.warning(
-            "the member of %s is opened again after its failure (%s)",
-            engine.directory,
-            cause,
-            extra={"event": "reopening", "cause": cause},
-        )
         return True

@@ -57,3 +57,11 @@ def test_clients_that_vanish(tmp_path):
         with pytest.raises(StoreFull):
             take_jobs()
         put_job(store, 40)
+
+
+def test_processes_that_hold_the_member_one_after_the_other(tmp_path):
+    """As under cron, where no leader lives long enough to find old answers by itself."""
+    for _ in range(6):
+        with tenure.open(tmp_path, shared=True, config=SIX_JOBS) as store:
+            store["job"] = JOB
+            assert store.pop("job") == JOB

@@ -110,14 +110,12 @@ def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
         assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
 
 
-@both_ways
-def test_calls_name_the_failure_while_attempts_fail(tmp_path, shared, caplog):
-    with tenure.open(tmp_path, shared=shared) as store:
+def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
+    with tenure.open(tmp_path) as store:
         fail(store)
-        until(lambda: caplog.text.count("is opened again") >= 2 or "cannot take over" in caplog.text)
-        with pytest.raises(TenureError, match=r"stopped: storage|Input/output error") as refusal:
+        until(lambda: caplog.text.count("is opened again") >= 2)
+        with pytest.raises(MemberFailed, match="stopped: storage"):
             store.get("a", timeout=1)
-        assert not isinstance(refusal.value, Closed)
         file_faults.clear()
         comes_back(store)
 
@@ -129,7 +127,7 @@ def test_services_and_endpoints_go_on(tmp_path, shared):
     with tenure.open(tmp_path, shared=shared, admin=admin, redis=redis) as store:
         flags, aio = store.settings("flags/", Flags), store.aio
         store.every(timedelta(seconds=0.2), name="tick")(lambda: runs.append(time.monotonic()))
-        for value in (True, False):  # the second member fails, too
+        for value in (True,) if shared else (True, False):  # the second member fails too, unless the keeper has it
             fail(store)
             file_faults.clear()
             comes_back(store)

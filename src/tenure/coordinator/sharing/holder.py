@@ -8,6 +8,7 @@ A member is never changed in place. `Holder.hand_over` ends it, and an ordinary 
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import dataclasses
 import errno
@@ -30,6 +31,7 @@ from tenure.coordinator.sharing.directory import have_all_returned, new_generati
 from tenure.coordinator.sharing.entrance import Entrance
 from tenure.coordinator.sharing.messages import PROTOCOL, framed, receive, send
 from tenure.coordinator.sharing.succession import Guest, Plan, next_plan, starters, this_build
+from tenure.engine.passing_failures import Reopening, passing_failure
 from tenure.engine.protocol import Status
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError, Timeout
 
@@ -61,6 +63,7 @@ WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # any number of them may
 
 RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
 RETRY_S = 0.02
+LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
 CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons for a hand-over
 
 
@@ -87,6 +90,8 @@ class Holder:
         self._guests: dict[socket.socket, Guest] = {}
         self._leaving: list[socket.socket] = []  # of processes whose `close` waits for the member's end
         self._reason = ""  # of the hand-over
+        self._last_words: collections.deque[bytes] = collections.deque()  # of processes that have left
+        self._reopening = Reopening()
         self._ending = threading.Lock()
         self._has_ended = False
         try:
@@ -161,6 +166,7 @@ class Holder:
                 if not has_arrival or time.monotonic() - checked > CHECK_MS / 1000:
                     checked = time.monotonic()
                     self._reconsider()
+                    self._reopen_if_due()
                     self._entrance.mend()
             except OSError:  # out of descriptors, or the directory is gone too
                 time.sleep(RETRY_S)
@@ -190,6 +196,16 @@ class Holder:
                     send(connection, error)
         finally:
             self._forget(connection)
+        if not self.closing:
+            self._end_sessions()
+
+    def _end_sessions(self) -> None:
+        """Drop the stored answers of processes that have left. What fails here, the leader drops some minutes later."""
+        with contextlib.suppress(IndexError, TenureError):
+            while self._last_words:
+                last_word = self._last_words.popleft()
+                if self.engine.leader is not None:
+                    self.engine.propose(last_word, timeout=LAST_WORD_S)
 
     def _crowded(self) -> Closed:
         """The other process tries again."""
@@ -264,7 +280,9 @@ class Holder:
             return
         with self._changed:
             self._connections.pop(connection, None)
-            if self._guests.pop(connection, None) is not None:
+            if (guest := self._guests.pop(connection, None)) is not None:
+                if guest.last_word is not None:
+                    self._last_words.append(guest.last_word)
                 self._reconsider()
                 if self._reason and not self._has_ended:
                     self._leaving.append(connection)
@@ -278,6 +296,11 @@ class Holder:
             if not self.closing and (reason := self._reason_to_leave()):
                 with contextlib.suppress(RuntimeError):  # the next check tries again
                     self.hand_over(reason)
+
+    def _reopen_if_due(self) -> None:
+        if (cause := passing_failure(self.engine)) is not None and self._reopening.is_due(self.engine, cause):
+            with contextlib.suppress(RuntimeError):  # the next check tries again
+                self.hand_over(f"it has failed ({cause})")
 
     def _reason_to_leave(self) -> str | None:
         if not self._candidates() or (plan := self._next_plan()) is None:
@@ -327,6 +350,8 @@ class Holder:
                 with contextlib.closing(self._claim), self._resources:
                     self._entrance.close()
                     self._endpoints.close()
+                    if graceful:
+                        self._end_sessions()
                     self.engine.close(graceful=graceful, timeout=timeout)
                     self._say_farewell()
             finally:

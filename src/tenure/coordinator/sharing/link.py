@@ -261,7 +261,7 @@ class Link:
         if pid is not None and not self.delay:
             self.delay = f"{f'process {pid}' if pid else 'another process'}, which holds the member, is busy or stopped"
         self._reported = self._distinct_requests()
-        guest = Guest(not stays_uwsgi_master(), this_build(), this_service(), self._reported)
+        guest = Guest(not stays_uwsgi_master(), this_build(), this_service(), self._reported, self.session.last_word())
         try:
             asked_ns, limit_s = now_ns(), HANDSHAKE_S if is_uwsgi_master() else math.inf
             attachment = Attachment(

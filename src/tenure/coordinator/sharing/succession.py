@@ -46,12 +46,14 @@ class Guest:
 
     Attributes:
         takes_records: whether it has a thread that logs the keeper's records and notices the holder's end.
+        last_word: the request that ends its session.
     """
 
     takes_records: bool = True
     build: Build | None = None
     service: str | None = None
     requests: Sequence[Request] | None = None
+    last_word: bytes | None = None
 
     @property
     def opened_ns(self) -> int:
