@@ -12,8 +12,8 @@ write, so opening a store changes neither its version nor its hash. Only an idle
 Older builds keep the record like any other key, but do not update it. So during a trial every entry writes it again. If the
 state is newer than the record, the group was downgraded meanwhile, and the trial begins again.
 
-    state      of the group's own database: key "level"; its value: numbers (codec.pxd): the level, the level on trial
-               (0: none), the group's time when that trial began
+    state      of the group's own database: key: a zero byte and "level"; its value: numbers (codec.pxd): the level, the
+               level on trial (0: none), the group's time when that trial began
 """
 
 from libc.stdint cimport int64_t

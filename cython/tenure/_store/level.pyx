@@ -15,7 +15,7 @@ cdef enum:
     LONGEST_UNRECORDED_MS = 60000
 
 cdef Key PLACE
-PLACE.bytes, PLACE.size = b"level", 5
+PLACE.bytes, PLACE.size = b"\0level", 6
 
 
 cdef Level recorded(const Store* s) noexcept nogil:

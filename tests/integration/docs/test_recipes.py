@@ -212,7 +212,7 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
     def has_new_text():
         try:
             return answers(port, "/visit") and "call" in ask(port, "/visit")[1]
-        except ConnectionError:  # the reload came between the two requests
+        except (ConnectionError, http.client.IncompleteRead):  # the reload came during a request
             return False
 
     assert cooked.until(has_new_text, "the new text")

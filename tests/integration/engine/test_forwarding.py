@@ -114,13 +114,13 @@ def test_only_what_leaves_its_process_is_numbered(stores):
     kv.set(b"a", b"1")
     asyncio.run(kv.aio.set(b"a", b"2"))
     with kv.lock(b"nightly", ttl=30, timeout=10):
-        assert kept.count(OWN_DATABASE) == 1  # the lock
-    assert kept.count(OWN_DATABASE) == 0
+        assert kept.count(OWN_DATABASE) == 2  # the level and the lock
+    assert kept.count(OWN_DATABASE) == 1
     kv = kv_of(stores, follower.member_id)
     for _ in range(3):
         kv.set(b"a", b"3")
         asyncio.run(kv.aio.set(b"a", b"4"))
-    assert kept.count(OWN_DATABASE) == 1  # one call at a time
+    assert kept.count(OWN_DATABASE) == 2  # one call at a time
 
 
 def test_what_no_leader_took_in_time_never_happens(stores):
