@@ -93,7 +93,6 @@ class Store(KeyValue):
     def _stop_reopening(self) -> None:
         if self._reopener is not None:
             self._reopener.stop()
-            self.engine._lifecycle.failure = None
 
     def _read_handle(self) -> ReadHandle:
         """The handle for `tenure_fence_from_object`. It follows a member that is opened again."""

@@ -404,6 +404,7 @@ class GroupEngine:
             Timeout: the disk or the state machine does not respond, so the member has not stopped yet.
             InvalidArgument: the time limit is not a number; the member keeps running.
         """
+        self._lifecycle.failure = None  # a failed member that its user closes gets no successor
         self._lifecycle.close(graceful=graceful, timeout=timeout)
 
     def __repr__(self) -> str:

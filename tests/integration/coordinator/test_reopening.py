@@ -154,12 +154,13 @@ def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
         until(lambda: len(mapped_stores()) <= len(before))
 
 
-def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, caplog):
+@pytest.mark.parametrize("by_engine", [False, True])
+def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, caplog):
     store = tenure.open(tmp_path)
     fail(store)
     until(lambda: "cannot be opened yet" in caplog.text)
     assert store.engine.state is State.FAILED
-    store.close()
+    (store.engine if by_engine else store).close()
     file_faults.clear()
     time.sleep(0.5)
     with pytest.raises(Closed):
