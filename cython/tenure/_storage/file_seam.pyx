@@ -26,6 +26,7 @@ cdef extern from *:
     #include <stdint.h>
     #include <string.h>
     #include <sys/stat.h>
+    #include <sys/syscall.h>
     #include <unistd.h>
 
     // An open-file-description lock: it belongs to this descriptor, so a second one in this process meets it as well.
@@ -53,12 +54,25 @@ cdef extern from *:
         *size = static_cast<unsigned long long>(found.st_size);
         return 0;
     }
+    // Asks for no times. Since Linux 6.13, reading them makes the next write change the inode, which slows its sync.
+    static int inode_at(const char* path, uint64_t* inode) noexcept {
+        uint64_t extended[32];      // `struct statx`, which not every C library declares
+        struct stat found;
+        if (syscall(SYS_statx, AT_FDCWD, path, 0, 0x100 /* STATX_INO */, extended) == 0) {
+            *inode = extended[4];
+            return 0;
+        }
+        if (stat(path, &found) != 0) return errno;      // also where the kernel or a sandbox refuses `statx`
+        *inode = found.st_ino;
+        return 0;
+    }
     // Other errors say nothing about the name: a process that has dropped its privileges may be unable to look it up.
     static int has_lost_name(int fd, const char* path, uint64_t* inode) noexcept {
         struct stat found;
         if (*inode == 0 && fstat(fd, &found) == 0) *inode = found.st_ino;
-        if (stat(path, &found) != 0) return errno == ENOENT || errno == ENOTDIR;
-        return *inode != 0 && found.st_ino != *inode;
+        uint64_t named = 0;
+        const int error = inode_at(path, &named);
+        return error != 0 ? error == ENOENT || error == ENOTDIR : *inode != 0 && named != *inode;
     }
     """
     const int O_RDWR

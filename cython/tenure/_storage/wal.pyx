@@ -15,7 +15,7 @@ and promises still persist, before and after a restart, and so do the snapshots 
 room is made. A batch with entries stops the log with STORAGE_FULL, but its hard states are still written to the reserve.
 
 **A removed directory.** A deleted file can still be written and synced. So each flush ends with a look at the file's name,
-which costs one `stat`.
+which costs one `statx`.
 
 **Failure.** After the first failure the log is dead and every call answers the same: nothing is asked of the file again, and
 a sync that failed is never repeated. One thread at a time.
