@@ -342,6 +342,13 @@ def test_a_client_cannot_act_as_another_user(users: Cluster) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
+def test_a_repeated_pattern_replaces_only_itself(users: Cluster) -> None:
+    with Wire(users.leader().port) as wire:
+        wire.call("ACL", "SETUSER", "bob", "~ab", "~b~a", "~a~a", "~a", "~c", "~a", "~a")
+        (line,) = (line for line in wire.call("ACL", "LIST") if line.startswith(b"user bob"))
+        assert [word for word in line.split() if word.startswith(b"~")] == [b"~ab", b"~b~a", b"~a~a", b"~c", b"~a"]
+
+
 def test_patterns_are_bounded(users: Cluster) -> None:
     with Wire(users.leader().port) as wire:
         assert b"Too many" in bytes(wire.call("ACL", "SETUSER", "bob", *[f"~{i}" for i in range(30_000)]))  # type: ignore[arg-type]

@@ -19,6 +19,9 @@ from tenure._redis.users.users cimport PASSWORD_LETTERS, line_of, name_in, next_
 from tenure._store.effects cimport put_string
 from tenure._store.node cimport OWN_DATABASE, Key
 
+cdef extern from "<string.h>" nogil:
+    void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept
+
 cdef enum:
     MOST_TEXT = 1 << 20         # bytes of all users together
     MOST_RULE = 1 << 12
@@ -84,13 +87,17 @@ cdef inline Key text_of(const Vec[char]* words) noexcept nogil:
 
 cdef bint drop(Vec[char]* words, Key word) noexcept nogil:
     """False: it was not there."""
-    cdef Key text = text_of(words), found
-    cdef size_t at
-    while next_word(&text, &found):
-        if found.size == word.size and memcmp(found.bytes, word.bytes, word.size) == 0:
-            at = <size_t>(found.bytes - words.data) - 1
-            words.remove(at, word.size + 1)
+    cdef const char* found
+    cdef size_t at = 1
+    while at + word.size <= words.size:
+        found = <const char*>memmem(words.data + at, words.size - at, word.bytes, word.size)
+        if found == NULL:
+            break
+        at = <size_t>(found - words.data)
+        if words.data[at - 1] == c" " and (at + word.size == words.size or found[word.size] == c" "):
+            words.remove(at - 1, word.size + 1)
             return True
+        at += word.size         # a word has no space, so none begins inside this match
     return False
 
 
