@@ -26,6 +26,7 @@ from collections import Counter
 from pathlib import Path
 
 from tests.compiled_sources import ROOT, compiled_modules
+from tests.release_check.programs import Missing, install, programs_folder
 
 REPORTED = 66
 LIBRARIES = {"thread": ("libtsan.so",), "address": ("libasan.so", "libubsan.so")}
@@ -53,11 +54,32 @@ __attribute__((constructor)) static void tell(void) {
 EXCUSED = "race:_dl_deallocate_tls\n"
 
 
-def preloaded(sanitizer: str, build: Path) -> list[str]:
+def ask_gcc(option: str) -> str:
+    return subprocess.run(["gcc", option], capture_output=True, text=True, check=True).stdout.strip()
+
+
+def libraries_for_forks() -> Path | None:
+    """A folder with AddressSanitizer's libraries of gcc 15 or later, if the compiler's own are older.
+
+    An older one lets `fork` copy its allocator while another thread has locked it, and the child then hangs. From gcc
+    12 on, the libraries have the same interface.
+    """
+    if not 12 <= int(ask_gcc("-dumpversion").partition(".")[0]) < 15:
+        return None
+    environment = programs_folder() / "libsanitizer"
+    if not (environment / "lib" / "libasan.so.8").exists():
+        try:
+            install("libsanitizer>=15", environment)
+        except Missing as error:
+            print(f"A test that forks may hang with this compiler's AddressSanitizer: {error}", flush=True)
+            return None
+    return environment / "lib"
+
+
+def preloaded(sanitizer: str, build: Path, libraries: Path | None) -> list[str]:
     """The sanitizer's libraries, in the order that they ask for, and what tells the second where to report."""
     found = [
-        subprocess.run(["gcc", f"-print-file-name={name}"], capture_output=True, text=True, check=True).stdout.strip()
-        for name in LIBRARIES[sanitizer]
+        str(libraries / name) if libraries else ask_gcc(f"-print-file-name={name}") for name in LIBRARIES[sanitizer]
     ]
     if sanitizer == "address":
         tell = str(build / "tell_ubsan.so")
@@ -67,7 +89,7 @@ def preloaded(sanitizer: str, build: Path) -> list[str]:
     return found
 
 
-def environment(sanitizer: str, build: Path, reports: Path) -> dict[str, str]:
+def environment(sanitizer: str, build: Path, reports: Path, libraries: Path | None = None) -> dict[str, str]:
     """The environment of every process of the run. Instrumented modules come first, whatever the working directory."""
     log = f"log_path={reports / 'report'}"
     excused = build / "suppressions"
@@ -83,7 +105,7 @@ def environment(sanitizer: str, build: Path, reports: Path) -> dict[str, str]:
             **({} if sysconfig.get_config_var("Py_GIL_DISABLED") else {"PYTHONMALLOC": "malloc"}),
         },
     }[sanitizer]
-    preload = " ".join(preloaded(sanitizer, build))
+    preload = " ".join(preloaded(sanitizer, build, libraries))
     return {
         **os.environ,
         **options,
@@ -170,7 +192,8 @@ def main() -> int:
     reports.mkdir(parents=True)
     watch = Watch(build / "lib")
     watch.start()
-    variables = environment(arguments.sanitizer, build, reports)
+    libraries = libraries_for_forks() if arguments.sanitizer == "address" else None
+    variables = environment(arguments.sanitizer, build, reports, libraries)
     status = 0
     for tests in arguments.tests:
         began = time.monotonic()

@@ -55,31 +55,36 @@ REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
 
 
+def programs_folder() -> Path:
+    folder = Path(os.environ.get("TENURE_PROGRAMS") or ROOT / "build" / "programs").resolve()
+    folder.mkdir(parents=True, exist_ok=True)
+    return folder
+
+
 def locate(program: Program) -> Path:
     """The path of a copy that runs. Raises `Missing` if there is none and none can be installed."""
     if (found := shutil.which(program.command)) and program.runs_at(found):
         return Path(found)
-    folder = Path(os.environ.get("TENURE_PROGRAMS") or ROOT / "build" / "programs").resolve()
-    folder.mkdir(parents=True, exist_ok=True)
+    folder = programs_folder()
     path = folder / program.name / "bin" / program.command
     with one_at_a_time(folder / f"{program.name}.lock"):
         if not program.runs_at(path):
-            install(program, folder / program.name)
+            install(program.package, folder / program.name)
             if not program.runs_at(path):
                 raise Missing(f"{program.package} was installed, but {path} does not run or has another version")
     return path
 
 
-def install(program: Program, environment: Path) -> None:
+def install(package: str, environment: Path) -> None:
     if shutil.which("micromamba") is None:
-        raise Missing(f"no {program.command} for {program.package} runs from PATH, and micromamba is not installed")
-    print(f"installing {program.package} into {environment}", flush=True)
+        raise Missing(f"{package} was not found, and micromamba is not installed")
+    print(f"installing {package} into {environment}", flush=True)
     command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(environment)]
-    command += ["--override-channels", "--channel", "conda-forge", program.package]
+    command += ["--override-channels", "--channel", "conda-forge", package]
     try:
         subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True)
     except subprocess.CalledProcessError as error:
         last_line = error.stderr.strip().rpartition("\n")[2].strip()
-        raise Missing(f"micromamba could not install {program.package}: {last_line}") from None
+        raise Missing(f"micromamba could not install {package}: {last_line}") from None
     except subprocess.TimeoutExpired:
-        raise Missing(f"micromamba did not install {program.package} within {INSTALL_S} s") from None
+        raise Missing(f"micromamba did not install {package} within {INSTALL_S} s") from None
