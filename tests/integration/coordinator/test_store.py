@@ -38,7 +38,7 @@ def test_one_import_and_three_lines_suffice(tmp_path):
 
 
 def test_a_value_that_is_too_large_is_told_how_large_one_may_be(store):
-    store["large"] = bytes(31 << 20)
+    store.set("large", bytes(31 << 20), timeout=60)  # an instrumented build needs more than the default
     with pytest.raises(TooLarge) as caught:
         store["larger"] = bytes(33 << 20)
     assert caught.value.limit_bytes == 32 << 20

@@ -17,6 +17,8 @@ FAST = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20)
 # For tests that write much data. A leader steps down when its writes wait for the log writer longer than an election
 # timeout, and an instrumented build writes several times more slowly.
 BUSY_ELECTION_S = 2.0 if "TENURE_SANITIZED" in os.environ else FAST.election_timeout_s
+# The same for tests that keep the default election timeout.
+BUSY_STALL_S = 30.0
 
 
 class Dictionary:

@@ -6,11 +6,13 @@ import signal
 import subprocess
 
 import pytest
+from tests.integration.engine.cluster import BUSY_STALL_S
 from tests.integration.redis.cluster import wait_until
 from tests.ports import free_port
 
 from certificates import Authority
 from tenure import Config
+from tenure._redis.connections import edge
 from tenure.migration import following
 from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
@@ -204,15 +206,19 @@ def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start
         assert (list(report.refused), report.different, target("KEYS *")) == (["b'large'"], [], [b"small"])
 
 
-def test_a_value_above_16_mib_needs_no_repair(start, member):
+def test_a_value_above_16_mib_needs_no_repair(start, monkeypatch):
     source, notes = start(), Notes()
 
     def write():
         source.pipeline().incr("count").set("large", bytes(17 << 20)).incr("count").execute()
 
-    follow(source, member, write, notes, check=False)
-    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
-    assert (member("STRLEN large"), member("GET count")) == (17 << 20, b"2")
+    # An instrumented member needs seconds for such a value.
+    monkeypatch.setitem(edge.DEFAULTS, "time_limit_ns", 60 * 10**9)
+    patient = Config(stall_limit_s=BUSY_STALL_S)
+    with Cluster(1, redis=True, config=patient) as alone, client_of(alone.leader.engine) as target:
+        follow(source, target, write, notes, check=False)
+        assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+        assert (target("STRLEN large"), target("GET count")) == (17 << 20, b"2")
 
 
 def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):

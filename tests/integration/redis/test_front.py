@@ -9,11 +9,14 @@ import socket
 import subprocess
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
+from tests.faults.proxy import Network
+from tests.integration.engine.cluster import BUSY_STALL_S
 from tests.ports import free_port
 from tests.slowness import fast_enough
 
@@ -285,12 +288,19 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
             assert len(wire.reply()) == 1_000_000
 
 
+@pytest.fixture
+def patient(tmp_path: Path, network: Network, io_threads: int) -> Iterator[Cluster]:
+    """As `held_apart`, with the time that an instrumented build needs for many megabytes."""
+    limit_ns = round(BUSY_STALL_S * 1e9)
+    options = {"redis_io_threads": io_threads, "stall_limit_ns": limit_ns, "redis_time_limit_ns": limit_ns}
+    with cluster(tmp_path, 3, network=network, **options) as made:
+        yield made
+
+
 @pytest.mark.long(keep=1)
-def test_what_a_client_has_under_way_may_hold_so_many_bytes(held_apart: Cluster) -> None:
+def test_what_a_client_has_under_way_may_hold_so_many_bytes(patient: Cluster, network: Network) -> None:
     """Large requests are not read before there is room for them, however few they are."""
-    network = held_apart.network
-    assert network is not None
-    leader, follower = held_apart.leader(), held_apart.follower()
+    leader, follower = patient.leader(), patient.follower()
     size, count = 600_000, 150
     with Wire(follower.port, 60) as slow, Wire(follower.port) as other:
         assert other.call("SET", "v", b"." * size) == Status(b"OK")
