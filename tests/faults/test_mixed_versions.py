@@ -229,3 +229,37 @@ def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(t
         assert new.do("store.increment('n'), store._backend.attachment(None).mapped") == (3, True)
         assert worker(former).do("store.increment('n')") == 4
     until(lambda: not keepers(tmp_path))
+
+
+PICKLED = """
+import datetime, pickle
+from tenure.coordinator import Change, Decision, LastRun
+records = [Change(b"k", b"v", 2, 0), Decision(True, 1, 0.0), LastRun(datetime.datetime(2030, 1, 1), "done", 1, 7, None)]
+"""
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("holds", ["former", "this"])
+def test_the_builds_share_a_directory_and_read_each_others_pickles(tmp_path: Path, former: Path, holds: str) -> None:
+    if not (former / "tenure" / "coordinator" / "sharing").exists():
+        pytest.skip("that build has no shared stores")
+    with contextlib.ExitStack() as stack:
+        holder, guest = (
+            stack.enter_context(Worker(tmp_path / "data", ["env", f"PYTHONPATH={packages}"]))
+            for packages in ((former, HERE) if holds == "former" else (HERE, former))
+        )
+        stack.callback(holder.kill)
+        stack.callback(guest.kill)
+        assert holder.do(f"{PICKLED}store = tenure.open(directory, shared=True); store.increment('n')") == 1
+        pickled = holder.do("pickle.dumps((store, records))")
+        assert guest.do(f"{PICKLED}store, found = pickle.loads({pickled!r}); found == records") is True
+        assert guest.do("store.increment('n'), store.holder_pid, store.engine.status().term > 0") == (
+            2,
+            holder.pid,
+            True,
+        )
+        assert guest.do("store.set('short', b'', px=20); time.sleep(0.03); list(store.items())") == [(b"n", b"2")]
+        assert guest.do("store.engine.remove(9)").startswith(holder.do("store.engine.remove(9)").partition(":")[0])
+        holder.kill()
+        assert guest.do("store.increment('n', timeout=30)") == 3
+    until(lambda: not keepers(tmp_path))

@@ -1,0 +1,40 @@
+"""`Awaited`: makes `store.aio` look like the blocking store, so that one test serves both."""
+
+from __future__ import annotations
+
+import inspect
+
+
+class Awaited:
+    """Runs whatever a call returns on `loop`: a coroutine, the steps of `async for`, the ends of `async with`."""
+
+    def __init__(self, target, loop):
+        self._target, self._loop = target, loop
+
+    def _finished(self, result):
+        if inspect.isawaitable(result):
+            return self._loop.run_until_complete(result)
+        if hasattr(result, "__anext__") or hasattr(result, "__aenter__"):
+            return Awaited(result, self._loop)
+        return result
+
+    def __getattr__(self, name):
+        found = getattr(self._target, name)
+        if name == "json":
+            return Awaited(found, self._loop)
+        return (lambda *given, **named: self._finished(found(*given, **named))) if callable(found) else found
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        try:
+            return self._finished(anext(self._target))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+    def __enter__(self):
+        return self._finished(self._target.__aenter__())
+
+    def __exit__(self, *exc_info):
+        return self._finished(self._target.__aexit__(*exc_info))

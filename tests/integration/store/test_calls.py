@@ -1,0 +1,303 @@
+"""Every call of a store, through both faces, over every way in `ways.py`.
+
+`store` is the blocking store or its `aio`, and `plain` is always the blocking one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import inspect
+import math
+import queue
+import re
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import until
+from tests.integration.store.awaited import Awaited
+from tests.integration.store.ways import WAYS
+
+import tenure
+from tenure.errors import Conflict, InvalidArgument, Timeout
+
+MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}
+
+
+@pytest.fixture(scope="module", params=WAYS)
+def way(request):
+    return WAYS[request.param]
+
+
+@pytest.fixture(scope="module")
+def opened(way, tmp_path_factory):
+    with way.open(tmp_path_factory.mktemp("way") / "data") as store:
+        yield store
+
+
+@pytest.fixture
+def plain(opened):
+    opened.delete(*opened.keys())
+    return opened
+
+
+@pytest.fixture(params=["blocking", "asyncio"])
+def store(request, plain):
+    with asyncio.Runner() as runner:
+        yield plain if request.param == "blocking" else Awaited(plain.aio, runner.get_loop())
+
+
+@pytest.fixture
+def needs(way, request):
+    """`with needs("watch"):` runs its block, or expects the error of a way that refuses the call."""
+
+    def expecting(call):
+        is_awaited = request.node.callspec.params.get("store") == "asyncio"
+        error = way.refuses.get(call) or (is_awaited and way.refuses.get(f"aio.{call}"))
+        return pytest.raises(error) if error else contextlib.nullcontext()
+
+    return expecting
+
+
+# ---------------------------------------------------------------------------------------------------------------- keys
+
+
+def test_set_get_and_delete(store):
+    assert (store.get("a"), store.get("a", 5), store.exists("a")) == (None, 5, False)
+    store.set("a", b"1")
+    assert (store.get("a"), store.get(bytearray(b"a"), timeout=5), store.exists(b"a")) == (b"1", b"1", True)
+    assert (store.delete("a", "b"), store.delete("a"), store.delete()) == (1, 0, 0)
+
+
+def test_several_keys(store):
+    for key, value in MANY.items():
+        store.set(key, value)
+    assert store.get_many([*MANY, "none", b"key/00"]) == [*MANY.values(), None, b"0"]
+    assert store.get_many(iter(MANY)) == list(MANY.values())
+    assert store.get_many([]) == []
+    assert store.delete(*MANY, "none") == 20
+    store.set_many({"{tag}a": b"1", "{tag}b": b"2"})
+    assert store.get_many(["{tag}b", "{tag}a"]) == [b"2", b"1"]
+
+
+def test_listings(store):
+    for key, value in {**MANY, b"other": b""}.items():
+        store.set(key, value)
+    assert list(store.items("key/")) == list(MANY.items())
+    assert list(store.keys()) == [*MANY, b"other"]
+    assert list(store.items(start="key/03", stop="key/06")) == list(MANY.items())[3:6]
+    assert list(store.items("key/", reverse=True, limit=2)) == [(b"key/19", b"19"), (b"key/18", b"18")]
+
+
+def test_conditions(store):
+    assert (store.set_if_absent("a", b"1"), store.set_if_absent("a", b"2")) == (True, False)
+    assert (store.compare_and_set("a", b"2", b"3"), store.compare_and_set("a", b"1", b"4")) == (False, True)
+    assert (store.compare_and_set("a", None, b"5"), store.compare_and_set("b", None, b"5")) == (False, True)
+    assert store.get_many(["a", "b"]) == [b"4", b"5"]
+
+
+def test_changes_of_a_value(store):
+    assert (store.increment("n"), store.increment("n", 41), store.append("n", b"!")) == (1, 42, 3)
+    with pytest.raises(InvalidArgument, match="not a number"):
+        store.increment("n")
+    assert (store.pop("n"), store.pop("n", None)) == (b"42!", None)
+    with pytest.raises(KeyError):
+        store.pop("n")
+
+
+def test_ttls(store):
+    store.set("a", b"1", ex=1000)
+    store.increment("n", ex=500)
+    assert (round(store.ttl("a"), -2), round(store.ttl("n"), -2), store.ttl("none")) == (1000, 500, None)
+    assert (store.expire("a", ex=2000, lt=True), store.expire("a", ex=2000, gt=True)) == (False, True)
+    assert round(store.ttl("a"), -2) == 2000
+    assert (store.persist("a"), store.persist("a"), store.ttl("a")) == (True, False, math.inf)
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda store: store.get("a"),
+        lambda store: store.get_many(["a"])[0],
+        lambda store: store.ttl("a"),
+        lambda store: dict(store.items()).get(b"a"),
+    ],
+    ids=["get", "get_many", "ttl", "items"],
+)
+def test_a_key_that_one_read_found_expired_is_gone_for_all(store, read):
+    store.set("a", b"1", px=15)
+    while read(store) is not None:
+        pass
+    assert (store.get("a"), store.get_many(["a"]), store.ttl("a"), list(store.keys())) == (None, [None], None, [])
+
+
+def test_a_read_with_max_age_sees_the_callers_own_write(store):
+    store.set("a", b"1")
+    assert store.get("a", max_age=60) == store.get(bytearray(b"a"), max_age=60) == b"1"
+    assert store.get_many(iter(["a", "b"]), max_age=60) == [b"1", None]
+    assert list(store.items(max_age=60)) == [(b"a", b"1")]
+
+
+@pytest.mark.parametrize(
+    ("call", "field"),
+    [
+        (lambda store: store.get(1), "key"),
+        (lambda store: store.get("a", max_age=-1), "max_age"),
+        (lambda store: store.get("a", timeout="soon"), "timeout"),
+        (lambda store: store.get_many("ab"), "keys"),
+        (lambda store: store.set("a", "text"), "value"),
+        (lambda store: store.set(None, b""), "key"),
+    ],
+)
+def test_a_wrong_argument_is_named(store, call, field):
+    with pytest.raises(InvalidArgument, match=field):
+        call(store)
+
+
+def test_json(store):
+    store.json.set("a", {"b": [1, None]})
+    store.json.set_many({"{tag}1": True, "{tag}2": 2})
+    assert (store.json.get("a"), store.get("a")) == ({"b": [1, None]}, b'{"b":[1,null]}')
+    assert dict(store.json.items("{tag}")) == {b"{tag}1": True, b"{tag}2": 2}
+    assert (store.json.pop("{tag}2"), store.json.pop("{tag}2", 0)) == (2, 0)
+
+
+def test_as_a_dictionary(plain, needs):
+    plain["a"] = b"1"
+    assert (plain["a"], "a" in plain, "b" in plain, len(plain)) == (b"1", True, False, 1)
+    del plain["a"]
+    with pytest.raises(KeyError):
+        plain["a"]
+    with needs("state_hash"):
+        before = plain.state_hash
+        plain["a"] = b"2"
+        until(lambda: plain.state_hash != before)
+
+
+# -------------------------------------------------------------------------------------------- snapshots, transactions
+
+
+def test_a_snapshot(store, plain, needs):
+    plain.set_many({"{tag}a": b"1", "{tag}b": b"2"})
+    with needs("snapshot"), store.snapshot() as then:
+        assert isinstance(then, tenure.Snapshot)
+        assert (then["{tag}a"], then.get("none"), list(then.keys())) == (b"1", None, [b"{tag}a", b"{tag}b"])
+        version = then.version
+        plain["{tag}a"] = b"3"
+        with contextlib.suppress(Conflict):  # without a replica
+            assert then["{tag}a"] == b"1"
+        assert plain.snapshot().version > version
+
+
+def test_a_transaction(store, plain, needs):
+    plain["{tag}a"] = b"1"
+    with needs("transaction"):
+        with store.transaction() as transaction:
+            assert isinstance(transaction, tenure.Transaction)
+            transaction["{tag}b"] = transaction.pop("{tag}a") + b"!"
+            assert list(transaction.items("{tag}")) == [(b"{tag}b", b"1!")]
+        assert transaction.made > 0
+        with pytest.raises(Conflict), store.transaction() as transaction:  # noqa: PT012
+            transaction["{tag}a"] = transaction["{tag}b"]
+            plain["{tag}b"] = b"2"
+        assert list(plain.items()) == [(b"{tag}b", b"2")]
+
+
+def test_run_calls_its_function_again_after_a_conflict(store, plain):
+    plain["a"], seen = b"1", []
+
+    def double(transaction):
+        seen.append(transaction["a"])
+        transaction["a"] = seen[-1] * 2
+        plain.compare_and_set("a", b"1", b"2")
+        return len(seen)
+
+    assert (store.run(double), seen, plain["a"]) == (2, [b"1", b"2"], b"22")
+
+
+# ------------------------------------------------------------------------------------------------------------ services
+
+
+def test_watch(store, plain, needs):
+    with needs("watch"):
+        changes = store.watch("a", after=plain.snapshot().version)
+        plain["a1"], plain["b"] = b"1", b"2"
+        del plain["a1"]
+        first, second = next(changes), next(changes)
+        assert isinstance(first, tenure.Change)
+        assert (first[:2], second[:2]) == ((b"a1", b"1"), (b"a1", None))
+        assert next(store.watch("a", after=first.place)) == second
+
+
+@pytest.mark.parametrize("take", [lambda store: store.lock, lambda store: store.elected], ids=["lock", "elected"])
+def test_locks_and_roles(store, plain, take):
+    with take(store)("job") as lock:
+        assert isinstance(lock, tenure.Lock | tenure.AsyncLock)
+        with pytest.raises(Timeout), take(plain)("job", timeout=0):
+            pass
+    with take(plain)("job", timeout=5) as later:
+        assert later.token > lock.token
+
+
+@pytest.mark.parametrize("exact", [False, True])
+def test_limit(store, request, exact):
+    decisions = [store.limit(request.node.name, 2, per=1000, exact=exact) for _ in range(4)]
+    assert isinstance(decisions[0], tenure.Decision)
+    assert [bool(one) for one in decisions] == [True, True, False, False]
+    assert decisions[-1].retry_after > 900
+
+
+def test_settings(store, plain, needs):
+    plain["app/workers"] = b"2"
+    with needs("settings"):
+        settings = store.settings("app/", dataclasses.make_dataclass("Settings", [("workers", int, 1)]))
+        assert settings.workers == 2
+        plain["app/workers"] = b"3"
+        until(lambda: settings.workers == 3)
+
+
+def test_every(plain, needs):
+    runs = queue.Queue()
+    with needs("every"):
+        schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
+        assert isinstance(schedule, tenure.Schedule)
+        assert isinstance(runs.get(timeout=30), tenure.Run)
+        schedule.stop()
+        assert isinstance(schedule.last_run(), tenure.LastRun)
+
+
+def test_every_with_asyncio(plain, needs):
+    async def first_run():
+        runs = asyncio.Queue()
+        schedule = plain.aio.every(timedelta(seconds=0.1), name="asyncio")(runs.put)
+        try:
+            return await asyncio.wait_for(runs.get(), 30)
+        finally:
+            await asyncio.to_thread(schedule.stop)
+
+    with needs("every"):
+        assert asyncio.run(first_run()).attempt == 1
+
+
+# ------------------------------------------------------------------------------------------------------ the two faces
+
+
+def calls_of(face):
+    return {name for name in dir(face) if not name.startswith("_")}
+
+
+def parameters_of(call):
+    return [(one.name, one.kind, one.default) for one in inspect.signature(call).parameters.values()][1:]
+
+
+def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
+    calls = calls_of(tenure.AsyncKeyValue)
+    assert calls == calls_of(tenure.KeyValue) - {"aio", "state_hash"}
+    for name in calls - {"json"}:
+        assert parameters_of(getattr(tenure.AsyncKeyValue, name)) == parameters_of(getattr(tenure.KeyValue, name)), name
+
+
+def test_this_file_makes_every_call():
+    assert calls_of(tenure.KeyValue) <= set(re.findall(r"\b(?:store|plain)\.(\w+)", Path(__file__).read_text()))

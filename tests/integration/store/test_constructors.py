@@ -1,0 +1,64 @@
+"""Programs may make the store's classes over a `Coordinator` themselves, as the releases allowed."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import tenure
+from tenure.coordinator import AsyncKeyValue, AsyncLock, Coordinator, KeyValue, Lock, Transaction
+from tenure.errors import Closed, InvalidArgument, Timeout
+
+
+@pytest.fixture
+def store(tmp_path):
+    with tenure.open(tmp_path) as opened:
+        yield opened
+
+
+class WithoutAsyncio:
+    """An engine that wraps another one, and offers only the blocking calls."""
+
+    def __init__(self, engine):
+        self._engine = engine
+
+    def __getattr__(self, name):
+        if name == "aio":
+            raise AttributeError(name)
+        return getattr(self._engine, name)
+
+
+def test_keys_and_transactions(store):
+    coordinator, machine = store.coordinator, store.engine.state_machine
+    keys = KeyValue(coordinator, machine)
+    keys["a"] = b"1"
+    with Transaction(coordinator, machine, 5.0) as transaction:
+        transaction["b"] = transaction["a"] * 2
+    assert asyncio.run(AsyncKeyValue(coordinator, store.engine.aio, machine, keys).get("b")) == store["b"] == b"11"
+
+
+def test_locks(store):
+    async def take():
+        async with AsyncLock(store.coordinator, b"job", 10.0, 0) as lock:
+            return lock.token
+
+    with Lock(store.coordinator, b"job", 10.0, None) as first, pytest.raises(Timeout):
+        asyncio.run(take())
+    assert asyncio.run(take()) > first.token
+
+
+def test_an_engine_without_asyncio_serves_the_blocking_calls(store):
+    keys = Coordinator(WithoutAsyncio(store.engine), close_engine=False).kv
+    assert (keys.increment("n"), keys["n"]) == (1, b"1")
+    with pytest.raises(InvalidArgument, match="no calls for asyncio"):
+        _ = keys.aio
+
+
+def test_a_closed_member_still_has_its_size_and_its_hash(store):
+    store["a"] = b"1"
+    before = store.state_hash
+    store.close()
+    assert (len(store), store.state_hash) == (1, before)
+    with pytest.raises(Closed):
+        store.get("a")

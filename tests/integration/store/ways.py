@@ -1,0 +1,61 @@
+"""The ways by which a store reaches its group. `test_calls.py` runs over each of them, so a new way adds one row."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from unittest import mock
+
+from tests.integration.sharing.workers import Worker, keepers, until
+
+import tenure
+from tenure.testing import Cluster
+
+
+@dataclass(frozen=True)
+class Way:
+    """`refuses` has the calls that the manual says it lacks, with their errors. The suite checks the refusals."""
+
+    open: Callable  # takes a folder, and returns a context manager of the store
+    refuses: dict[str, type[Exception]]
+
+
+def member(folder):
+    return tenure.open(folder)
+
+
+@contextlib.contextmanager
+def follower(folder):
+    with Cluster(3, directory=folder) as cluster:
+        yield cluster.followers[0]
+
+
+@contextlib.contextmanager
+def attached(folder, *, mapped=True):
+    with Worker(folder) as holder:
+        holder.do("store = tenure.open(directory, shared=True)")
+        with contextlib.ExitStack() as stack:
+            if not mapped:
+                stack.enter_context(mock.patch("tenure._store.attached.LAYOUT", 0))
+            store = stack.enter_context(tenure.open(folder, shared=True))
+            assert store.holder_pid == holder.pid
+            assert store._backend.attachment(None).mapped == mapped
+            yield store
+    until(lambda: not keepers(folder))
+
+
+@contextlib.contextmanager
+def connection(folder):
+    with tenure.open(folder, redis="127.0.0.1:0") as served, tenure.connect(served.engine.redis_address) as store:
+        yield store
+
+
+NEEDS_A_MEMBER = dict.fromkeys(["state_hash", "aio.snapshot", "aio.transaction"], tenure.errors.InvalidArgument)
+WAYS = {
+    "member": Way(member, {}),
+    "follower": Way(follower, {}),
+    "attached": Way(attached, {}),
+    "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
+    "connection": Way(connection, NEEDS_A_MEMBER),
+}
