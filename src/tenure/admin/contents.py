@@ -113,7 +113,7 @@ def switch_flag(coordinator: Coordinator, request: Mapping[str, Any], client: st
         "%s asks to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
     )
     command = codec.encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database)
-    if outcome(coordinator.dispatch_once(command, timeout=SWITCH_S)) is None:
+    if outcome(coordinator.dispatch_once(command, timeout=SWITCH_S).value or b"") is None:
         raise wire.HttpRefusal("it has changed since it was listed, so it was not switched.", http_code="conflict")
     return flag_json(key, value)
 

@@ -135,7 +135,7 @@ def keys(store: Connected, prefix: str, as_json: bool) -> None:
     pattern = re.sub(rb"[\\*?\[\]]", rb"\\\g<0>", os.fsencode(prefix)) + b"*"
     cursor = b"0"
     while True:
-        cursor, found = store._remote.read([b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"1000"], None)
+        cursor, found = store._backend.query([b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"1000"], None)
         for key in found:
             if as_json:
                 echo_json({"key": json_text(key)})
@@ -171,7 +171,7 @@ def locks(store: Connected, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
     from tenure.coordinator.keyvalue import ROLE
 
-    held = store._remote.read([b"TENURE.LOCKS"], None)
+    held = store._backend.query([b"TENURE.LOCKS"], None)
     if not as_json:
         click.echo(f"kind {'token':>12} {'expires in':>12}  name" if held else "No lock is held.")
     for name, token, left_ms in held:

@@ -74,15 +74,32 @@ class Watch:
 class Alarm:
     """Wakes callers that wait for a store to change. Any thread."""
 
-    def __init__(self, current: Callable[[], View | None]) -> None:
-        """`current` returns the store's view, or None during a takeover. It raises if watching must end."""
+    def __init__(self, current: Callable[[], View | None], register: Callable[[Watch], None] | None = None) -> None:
+        """`current` returns the store's view, or None during a takeover. It raises if watching must end.
+
+        `register` is told of each new watch.
+        """
         self._current = current
+        self._register = register
         self._lock = threading.Lock()
         self._waiting: set[Callable[[], object]] = set()
         self._thread: threading.Thread | None = None
 
-    def changes(self, watch: Watch) -> Iterator[Change]:
-        """Yield the changes that `watch` sees, without end."""
+    def changes(self, view: View, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+        """Return the changes in a range of keys after a cursor, without end."""
+        return self._follow(self._begin(view, first, end, after))
+
+    def changes_async(self, view: View, first: bytes, end: bytes | None, after: Place) -> AsyncIterator[Change]:
+        """See `changes`."""
+        return self._follow_async(self._begin(view, first, end, after))
+
+    def _begin(self, view: View, first: bytes, end: bytes | None, after: Place) -> Watch:
+        watch = Watch(view, first, end, after)
+        if self._register is not None:
+            self._register(watch)
+        return watch
+
+    def _follow(self, watch: Watch) -> Iterator[Change]:
         while is_uwsgi_master():
             found = watch.take(self._current())
             yield from found
@@ -99,8 +116,7 @@ class Alarm:
         finally:
             self._remove(bell.set)
 
-    async def changes_for_asyncio(self, watch: Watch) -> AsyncIterator[Change]:
-        """Like `changes`, for asyncio."""
+    async def _follow_async(self, watch: Watch) -> AsyncIterator[Change]:
         while is_uwsgi_master():
             found = watch.take(self._current())
             for one in found:

@@ -1,113 +1,126 @@
-"""`Backend`: all that keys, snapshots, transactions, locks and watchers need from a store.
+"""`Backend`: one way to reach one group. All calls of a store are written on top of it.
 
-A member in this process implements it, and so does a connection to members elsewhere. Keys are bytes here. A timeout is
-in seconds, and None means the backend's own limit. Any thread may call anything.
+A backend carries requests to the leader. It may also have a replica, which is a copy of the store in this machine's
+memory. `reads.py` decides which of the two answers a read. Keys are bytes here. A timeout is in seconds, a deadline is
+an instant of `now_s`, and None means the backend's own limit. Any thread may call anything.
 """
 
 from __future__ import annotations
 
+import asyncio
+from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Protocol
 
+from tenure.errors import InvalidArgument
+
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
+    from collections.abc import Sequence
 
-    from tenure.coordinator.watching import Change, Place
-    from tenure.engine.protocol import ProposalResult
+    from tenure._store.reading import View
+    from tenure.coordinator.alarm import Alarm
 
-__all__ = ["Backend", "HeldState", "Requests"]
-
-
-class HeldState(Protocol):
-    """One committed state, readable as long as this object exists. A range is first <= key < end; None: no end."""
-
-    @property
-    def version(self) -> int:
-        """The state's version, which is the same on all members."""
-
-    def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """Return the value of a key, or None."""
-
-    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """Count the keys of a range, including expired keys that were not removed yet."""
-
-    def page(
-        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
-    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """Return some keys and values of a range, and the bound of the next page; None after the last page."""
+__all__ = ["Backend", "BackendSource", "backend_of"]
 
 
-class Requests(Protocol):
-    """The part of a backend that takes requests to the leader. Locks need no more."""
-
-    def check(self) -> None:
-        """Raise `Closed` if the store was closed."""
-
-    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
-        """Have the leader evaluate a request. It is repeated after a lost answer, and takes effect at most once."""
-
-    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
-        """See `dispatch_once`."""
-
-
-class Backend(Requests, Protocol):
-    """A store. Its reads are linearizable: each takes its own fence, and asks the leader about a disputed expiry.
+class Backend(ABC):
+    """A way without a replica writes only the abstract methods.
 
     Attributes:
-        lease_source: the arguments of `LeaseReads`, which answers most reads in one compiled call.
+        lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
+        may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
     """
 
     lease_source: tuple[Any, Any] = (None, None)
+    may_block_a_loop = False
 
-    def refresh_lease_source(self) -> None:
-        """Point `lease_source` at the current member's memory, without waiting."""
-        return
+    @abstractmethod
+    def check(self) -> None:
+        """Raise `Closed` if the store was closed."""
 
-    def check_asyncio(self) -> None:
+    @abstractmethod
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `Store.close`. It may be called repeatedly."""
+
+    async def close_async(self) -> None:
+        """See `close`."""
+        await asyncio.to_thread(self.close)
+
+    def check_async(self) -> None:
         """Raise `InvalidArgument` if the calls for asyncio are not available."""
         return
 
+    @abstractmethod
     def obstacle(self) -> str:
         """Return what keeps calls from being answered, as a suffix for an error message. It may wait 0.1 s."""
-        return ""
 
-    def get(self, key: bytes, timeout_s: float | None) -> bytes | None:
-        """Return the value of a key, or None."""
+    # ------------------------------------------------------------------------------------------------------ the leader
 
-    async def get_for_asyncio(self, key: bytes, timeout_s: float | None) -> bytes | None:
-        """See `get`."""
+    @abstractmethod
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
+        """Return the leader's answer to a write. It is repeated after a lost answer, and takes effect at most once."""
 
-    def get_many(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
-        """Return the values that several keys have at one instant."""
+    @abstractmethod
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `send`."""
 
-    async def get_many_for_asyncio(self, keys: list[bytes], timeout_s: float | None) -> list[bytes | None]:
-        """See `get_many`."""
+    @abstractmethod
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """Return the group's reply to a Redis command that only reads. It never raises `OutcomeUnknown`."""
 
-    def ttl_ms(self, key: bytes, timeout_s: float | None) -> int | None:
-        """Return the TTL of a key: -1 if it has none, None if the key does not exist."""
+    @abstractmethod
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `query`."""
 
-    async def ttl_ms_for_asyncio(self, key: bytes, timeout_s: float | None) -> int | None:
-        """See `ttl_ms`."""
+    # ----------------------------------------------------------------------------------------------------- the replica
 
-    def hold(self, timeout_s: float | None, database: int = 0) -> HeldState:
-        """Return the newest state."""
+    def fence(self, deadline: float | None) -> View | None:
+        """Return the replica once it shows every acknowledged write. None: there is no replica."""
+        return None
 
-    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
-        """See `hold`."""
+    async def fence_async(self, deadline: float | None) -> View | None:
+        """See `fence`."""
+        return None
 
-    def hold_now(self, database: int, *, fenced: bool) -> HeldState | None:
-        """Return the newest state, or a recent one if not `fenced`. Return None instead of waiting."""
+    def view(self, *, leased: bool = False) -> View | None:
+        """Return the replica without waiting, or None. With `leased`, only if a lease covers this instant.
 
-    def changes(self, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
-        """Yield every change in a range of keys after a cursor, and wait for more."""
+        It also points `lease_source` at that replica.
+        """
+        return None
 
-    def changes_for_asyncio(self, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
-        """See `changes`. Without a cursor, it begins at the newest state."""
+    @property
+    def watchers(self) -> Alarm:
+        """The watchers of the replica."""
+        raise NotImplementedError("a backend with a replica must have watchers")
+
+    # ------------------------------------------------------------------------------------------ facts, without a fence
 
     def count(self) -> int:
-        """Return the number of keys; it may be out of date."""
+        """Return the number of keys."""
+        view = self.view()
+        return int(self.query([b"DBSIZE"], None)) if view is None else view.count()
 
     def state_hash(self) -> int:
         """Return the hash of the member's state."""
+        if (view := self.view()) is None:
+            raise InvalidArgument("this needs a member in this process: `tenure.open`", field="state_hash")
+        return view.state_hash
 
     def date_ms(self) -> int:
         """Return the group's date as Unix time."""
+        if (view := self.view()) is not None:
+            return view.date_ms()
+        seconds, microseconds = self.query([b"TIME"], None)
+        return int(seconds) * 1000 + int(microseconds) // 1000
+
+
+class BackendSource(Protocol):
+    """A `Coordinator`. Programs may pass one to the constructors of `KeyValue`, `Transaction` and the locks."""
+
+    def _backend_over(self, machine: Any = None) -> Backend:
+        """Return the backend of its member, whose store is `machine`."""
+
+
+def backend_of(source: Backend | BackendSource, machine: object = None) -> Backend:
+    """Return the backend that a constructor's argument stands for."""
+    return source if isinstance(source, Backend) else source._backend_over(machine)

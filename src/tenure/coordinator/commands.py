@@ -19,8 +19,6 @@ from tenure.errors import Compacted, Conflict, InvalidArgument, OutcomeUnknown, 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from tenure.engine.protocol import ProposalResult
-
 Key: TypeAlias = "bytes | str"
 Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
 
@@ -111,12 +109,7 @@ def persist(key: Key) -> bytes:
     return encode((b"PERSIST", key_bytes(key)))
 
 
-def settle(keys: Iterable[bytes]) -> bytes:
-    """Build a request that makes the leader read these keys, and so remove those that have expired."""
-    return encode((b"EXISTS", *keys))
-
-
-def settle_all(database: int) -> bytes:
+def remove_expired(database: int) -> bytes:
     """Build an empty transaction with a range: the leader removes all expired keys before it checks a range."""
     return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
 
@@ -124,17 +117,17 @@ def settle_all(database: int) -> bytes:
 # ------------------------------------------------------------------------------------------------------------- answers
 
 
-def outcome(result: ProposalResult) -> Any:
+def outcome(answer: bytes) -> Any:
     """Decode the store's answer to a request.
 
     Raises:
         InvalidArgument: the store refused it; nothing was changed.
         StoreFull: the store is full; nothing was changed.
     """
-    if result.value is None:
+    if not answer:
         return None
     try:
-        return decode(result.value)
+        return decode(answer)
     except ReplyError as error:
         raise refusal(str(error)) from error
 

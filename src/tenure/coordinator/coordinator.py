@@ -21,7 +21,7 @@ from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
-from tenure.coordinator.dispatcher import awaited
+from tenure.coordinator.member_backend import MemberBackend, awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State
 from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
 
@@ -67,7 +67,7 @@ class Coordinator:
         if machine is not None and machine is not getattr(engine, "state_machine", machine):
             raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
         self.engine = engine
-        self._machine = getattr(engine, "state_machine", machine)
+        self._machine: Any = getattr(engine, "state_machine", machine)
         self._kv: KeyValue | None = None
         self._close_engine = close_engine
         # an engine that never forwards need not accept this keyword
@@ -183,6 +183,10 @@ class Coordinator:
                 raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
             self._kv = KeyValue(self, self._machine)
         return self._kv
+
+    def _backend_over(self, machine: Any = None) -> MemberBackend:
+        """See `BackendSource`."""
+        return MemberBackend(self, self._machine if machine is None else machine)
 
     def transaction(self, *, timeout: float | None = None) -> Transaction:
         """See `KeyValue.transaction`."""

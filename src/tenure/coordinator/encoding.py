@@ -12,6 +12,7 @@ from tenure._installation import has_compiled_core
 if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode
     from tenure._store import deduplication, locks, transaction
+    from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
     from tenure._store.lease_reads import LeaseReads
     from tenure._store.limit_shortcut import LimitShortcut
     from tenure._store.reading import UNDECIDED
@@ -25,6 +26,7 @@ else:
         deduplication,
         encode,
         locks,
+        pin,
         transaction,
     )
 
@@ -37,5 +39,6 @@ __all__ = [
     "deduplication",
     "encode",
     "locks",
+    "pin",
     "transaction",
 ]

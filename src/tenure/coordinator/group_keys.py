@@ -94,7 +94,7 @@ class GroupTransactions(Transactions):
 
     def begin(self, timeout: float | None) -> Transaction:
         """See `Transactions`."""
-        transaction = GroupTransaction.__new__(GroupTransaction)._bind(self._backend, timeout)
+        transaction = GroupTransaction(self._backend, None, timeout)
         transaction._share = self._share
         return transaction
 
@@ -103,7 +103,7 @@ class GroupKeyValue(KeyValue):
     """What `ShardedKeyValue.of` returns. Listings and watchers show this group's keys only."""
 
     def __init__(self, whole: KeyValue, owns: Callable[[bytes], bool]) -> None:
-        self._bind(whole._backend)
+        super().__init__(whole._backend, None)
         self._whole = whole
         self._share = Share(owns)
         self.transactions = GroupTransactions(self._backend, self._share)
@@ -151,7 +151,7 @@ class GroupKeyValue(KeyValue):
     @property
     def aio(self) -> AsyncKeyValue:
         """See `KeyValue`."""
-        self._backend.check_asyncio()
+        self._backend.check_async()
         return AsyncGroupKeyValue(self)
 
     def _services(self) -> Background:

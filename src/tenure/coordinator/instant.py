@@ -9,19 +9,35 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from heapq import merge
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from tenure.coordinator.encoding import transaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure.coordinator.backend import HeldState
-
-
-__all__ = ["Draft", "Instant"]
+__all__ = ["Draft", "HeldState", "Instant"]
 
 FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want only one key
+
+
+class HeldState(Protocol):
+    """One committed state, readable as long as this object exists. A range is first <= key < end; None: no end."""
+
+    @property
+    def version(self) -> int:
+        """The state's version, which is the same on all members."""
+
+    def get(self, key: bytes, database: int = 0) -> bytes | None:
+        """Return the value of a key, or None."""
+
+    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """Count the keys of a range, including expired keys that were not removed yet."""
+
+    def page(
+        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        """Return some keys and values of a range, and the bound of the next page; None after the last page."""
 
 
 class Instant:

@@ -14,7 +14,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure.coordinator import commands
+from tenure.coordinator import commands, cursors, reads
+from tenure.coordinator.backend import backend_of
 from tenure.coordinator.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, whole
 from tenure.coordinator.encoding import UNDECIDED, LeaseReads
 from tenure.coordinator.instant import Instant
@@ -28,9 +29,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 
     from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Backend
+    from tenure.coordinator.backend import Backend, BackendSource
     from tenure.coordinator.commands import Key, Pairs
-    from tenure.coordinator.dispatcher import Dispatcher
     from tenure.coordinator.transactions import Transaction
     from tenure.coordinator.watching import Change, Place
     from tenure.engine.aio import AsyncEngine
@@ -68,13 +68,8 @@ class KeyValue(LeaseReads, ServiceCalls):
     transactions: Transactions
     _aio: AsyncKeyValue | None = None
 
-    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        from tenure.coordinator.member_backend import MemberBackend  # needs the compiled core
-
-        self._bind(MemberBackend(coordinator, machine))
-
-    def _bind(self, backend: Backend) -> None:
-        """Initialise it over any backend; the public constructor takes a member's."""
+    def __init__(self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None) -> None:
+        backend = backend_of(coordinator, machine)
         super().__init__(*backend.lease_source)
         self._backend = backend
         self.transactions = Transactions(backend)
@@ -83,19 +78,15 @@ class KeyValue(LeaseReads, ServiceCalls):
 
     def _recent(self, max_age: float | None) -> Snapshot | None:
         """A snapshot of this machine's memory, if that is known to be recent enough."""
-        if max_age is None:
-            return None
-        self._backend.refresh_lease_source()
-        if (held := self._hold_now(commands.max_age_s(max_age))) is UNDECIDED:
-            return None
-        state, age = held
-        return Snapshot(Instant(state), age)
+        recent = reads.recent_state(self._backend, max_age)
+        return None if recent is None else Snapshot(Instant(recent[0]), recent[1])
 
     def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
         """The general path of `get`, for reads that the lease does not cover."""
         if recent := self._recent(max_age):
             return recent.get(key)
-        return self._backend.get(key_bytes(key), timeout)
+        value: bytes | None = reads.read(self._backend, reads.VALUE, [key_bytes(key)], timeout)
+        return value
 
     def get_many(
         self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
@@ -106,7 +97,9 @@ class KeyValue(LeaseReads, ServiceCalls):
             return now
         if recent := self._recent(max_age):
             return [recent.get(key) for key in several(keys)]
-        return self._backend.get_many(several(keys), timeout)
+        wanted = several(keys)
+        self._backend.check()
+        return list(reads.read(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
 
     def exists(self, key: Key, *, timeout: float | None = None) -> bool:
         """Whether `key` has a value."""
@@ -117,11 +110,11 @@ class KeyValue(LeaseReads, ServiceCalls):
         left_ms = self._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        return seconds(self._backend.ttl_ms(key_bytes(key), timeout))
+        return seconds(reads.read(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
 
     def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
-        return self._recent(max_age) or Snapshot(Instant(self._backend.hold(timeout)))
+        return self._recent(max_age) or Snapshot(Instant(reads.newest_state(self._backend, timeout)))
 
     def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
         """The keys of `items(prefix)`."""
@@ -239,7 +232,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         return bool(self._run(commands.persist(key), timeout))
 
     def _run(self, command: bytes, timeout: float | None) -> Any:
-        return outcome(self._backend.dispatch_once(command, timeout=timeout))
+        return outcome(self._backend.send(command, timeout))
 
     # ------------------------------------------------------------------------------------------------ transactions
 
@@ -281,7 +274,7 @@ class KeyValue(LeaseReads, ServiceCalls):
                 store's version, as after a restore: begin with a snapshot.
             Closed: the member was closed.
         """
-        return self._backend.changes(*span(prefix, None, None), self.snapshot().version if after is None else after)
+        return cursors.watch(self._backend, *span(prefix, None, None), after)
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
         """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
@@ -349,7 +342,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         """The same calls for asyncio; over an engine that has `aio` itself."""
         if self._aio is not None:
             return self._aio
-        self._backend.check_asyncio()
+        self._backend.check_async()
         aio = AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
         if self._background is not None:  # without services, the cycle would keep a forgotten store open
             self._aio = aio
@@ -361,7 +354,9 @@ class AsyncKeyValue(AsyncServiceCalls):
 
     transactions: Transactions
 
-    def __init__(self, coordinator: Dispatcher, engine: AsyncEngine, machine: KeyValueMachine, store: KeyValue) -> None:
+    def __init__(
+        self, coordinator: BackendSource, engine: AsyncEngine, machine: KeyValueMachine, store: KeyValue
+    ) -> None:
         """Only `store` is used. The other arguments remain for programs that pass them."""
         self._bind(store)
 
@@ -407,7 +402,11 @@ class AsyncKeyValue(AsyncServiceCalls):
         value = self._store._get_now(key, timeout, max_age)
         if value is UNDECIDED:
             recent = self._store._recent(max_age)
-            value = recent.get(key) if recent else await self._backend.get_for_asyncio(key_bytes(key), timeout)
+            value = (
+                recent.get(key)
+                if recent
+                else await reads.read_async(self._backend, reads.VALUE, [key_bytes(key)], timeout)
+            )
         return default if value is None else value
 
     async def get_many(
@@ -423,7 +422,9 @@ class AsyncKeyValue(AsyncServiceCalls):
             return now
         if recent := self._store._recent(max_age):
             return [recent.get(key) for key in several(keys)]
-        return await self._backend.get_many_for_asyncio(several(keys), timeout)
+        wanted = several(keys)
+        self._backend.check()
+        return list(await reads.read_async(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
 
     async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.exists`."""
@@ -434,11 +435,11 @@ class AsyncKeyValue(AsyncServiceCalls):
         left_ms = self._store._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        return seconds(await self._backend.ttl_ms_for_asyncio(key_bytes(key), timeout))
+        return seconds(await reads.read_async(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
 
     async def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
-        return self._store._recent(max_age) or Snapshot(Instant(await self._backend.hold_for_asyncio(timeout)))
+        return self._store._recent(max_age) or Snapshot(Instant(await reads.newest_state_async(self._backend, timeout)))
 
     def keys(
         self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
@@ -568,11 +569,11 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> T:
         """As `KeyValue.run`; `function` may be a coroutine function."""
-        return await self.transactions.run_for_asyncio(function, timeout)
+        return await self.transactions.run_async(function, timeout)
 
     async def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
         """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
-        async for change in self._backend.changes_for_asyncio(*span(prefix, None, None), after):
+        async for change in cursors.watch_async(self._backend, *span(prefix, None, None), after):
             yield change
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
@@ -589,4 +590,4 @@ class AsyncKeyValue(AsyncServiceCalls):
         return AsyncJsonValues(self)
 
     async def _run(self, command: bytes, timeout_s: float | None) -> Any:
-        return outcome(await self._backend.dispatch_once_for_asyncio(command, timeout_s))
+        return outcome(await self._backend.send_async(command, timeout_s))

@@ -24,6 +24,7 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
 from tenure._forks import PerProcess, this_process
+from tenure.coordinator.backend import backend_of
 from tenure.coordinator.clock import now_s
 from tenure.coordinator.commands import deadline_of, duration_ms, left_of
 from tenure.coordinator.encoding import locks
@@ -33,8 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from tenure._forks import Process
-    from tenure.coordinator.backend import Requests
-    from tenure.engine.protocol import ProposalResult
+    from tenure.coordinator.backend import Backend, BackendSource
 
 __all__ = ["AsyncLock", "Lock"]
 
@@ -49,7 +49,7 @@ BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holde
 
 entering: contextvars.ContextVar[None] = contextvars.ContextVar("tenure.lock")  # only its tokens matter
 
-Steps: TypeAlias = "Generator[tuple[bytes, float | None], ProposalResult, None]"  # requests and their time limits
+Steps: TypeAlias = "Generator[tuple[bytes, float | None], bytes, None]"  # requests and their time limits
 
 
 class Claim:
@@ -107,10 +107,10 @@ class Claim:
             asked = now_s()
             left = left_of(deadline)
             if left is None:
-                result = yield self.ask(locks.TAKE, locks.FOR_EVER_MS), math.inf
+                answer = yield self.ask(locks.TAKE, locks.FOR_EVER_MS), math.inf
             else:  # the leader decides when the wait times out
-                result = yield self.ask(locks.TAKE, max(0, math.ceil(left * 1000))), max(0, left) + GRACE_S
-            self._granted = self._note(result)
+                answer = yield self.ask(locks.TAKE, max(0, math.ceil(left * 1000))), max(0, left) + GRACE_S
+            self._granted = self._note(answer)
             if not self._granted:
                 raise Timeout(TAKEN)
             if now_s() + self._pause_s < asked + self._certain_s:
@@ -120,9 +120,8 @@ class Claim:
                 break
         self._hold(asked)
 
-    def _note(self, result: ProposalResult) -> bool:
-        assert result.value is not None
-        token = locks.decode(result.value)
+    def _note(self, answer: bytes) -> bool:
+        token = locks.decode(answer)
         self.token = token or self.token
         return token != 0
 
@@ -139,9 +138,9 @@ class Claim:
         self._renewed = now_s()
         return self.ask(locks.KEEP), max(0.001, min(2 * self._pause_s, self._until - self._renewed))
 
-    def was_renewed(self, result: ProposalResult) -> bool:
+    def was_renewed(self, answer: bytes) -> bool:
         """Whether the answer says that it is still held."""
-        if not self._note(result):
+        if not self._note(answer):
             return False
         self._hold(self._renewed)
         return True
@@ -296,8 +295,8 @@ class Lock:
         lost: an event that is set once another client may hold the lock, although it was not released.
     """
 
-    def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
-        self._backend = coordinator
+    def __init__(self, coordinator: Backend | BackendSource, name: bytes, ttl: float, timeout: float | None) -> None:
+        self._backend = backend_of(coordinator)
         self._claim = Claim(name, ttl)
         self._timeout = timeout
         self._turn = PerProcess(threading.Lock)
@@ -344,7 +343,7 @@ class Lock:
             with contextlib.suppress(StopIteration):
                 request, limit_s = next(steps)
                 while True:
-                    request, limit_s = steps.send(self._backend.dispatch_once(request, timeout=limit_s))
+                    request, limit_s = steps.send(self._backend.send(request, limit_s))
             self._keeper.start()
             self._block = Block()
         except BaseException as error:
@@ -370,14 +369,14 @@ class Lock:
 
     def _give_back(self, claim: Claim, limit_s: float) -> None:
         with contextlib.suppress(TenureError):  # it expires anyway
-            self._backend.dispatch_once(claim.ask(locks.GIVE_BACK), timeout=limit_s)
+            self._backend.send(claim.ask(locks.GIVE_BACK), limit_s)
 
     def _keep(self, claim: Claim, over: threading.Event) -> None:
         while not over.wait(claim.until_renewal_s()):
             request, limit_s = claim.renew()
             kept = True
             with contextlib.suppress(TenureError):  # there is time to retry
-                kept = claim.was_renewed(self._backend.dispatch_once(request, timeout=limit_s))
+                kept = claim.was_renewed(self._backend.send(request, limit_s))
             if not kept or claim.is_lost():
                 self.lost.set()
                 return
@@ -393,8 +392,8 @@ class AsyncLock:
         lost: an event that is set once another client may hold the lock, although it was not released.
     """
 
-    def __init__(self, coordinator: Requests, name: bytes, ttl: float, timeout: float | None) -> None:
-        self._backend = coordinator
+    def __init__(self, coordinator: Backend | BackendSource, name: bytes, ttl: float, timeout: float | None) -> None:
+        self._backend = backend_of(coordinator)
         self._claim = Claim(name, ttl)
         self._timeout = timeout
         self._turn = PerProcess(AsyncTurn)
@@ -440,7 +439,7 @@ class AsyncLock:
         try:
             request, limit_s = next(steps)
             while True:
-                request, limit_s = steps.send(await self._backend.dispatch_once_for_asyncio(request, limit_s))
+                request, limit_s = steps.send(await self._backend.send_async(request, limit_s))
         except StopIteration:
             pass
         except (Exception, asyncio.CancelledError) as error:
@@ -468,7 +467,7 @@ class AsyncLock:
 
     async def _give_back(self, claim: Claim) -> None:
         with contextlib.suppress(TenureError):  # it expires anyway
-            await self._backend.dispatch_once_for_asyncio(claim.ask(locks.GIVE_BACK), claim.leave_s)
+            await self._backend.send_async(claim.ask(locks.GIVE_BACK), claim.leave_s)
 
     async def _keep(self, claim: Claim, block: Block, lost: asyncio.Event) -> None:
         while True:
@@ -476,7 +475,7 @@ class AsyncLock:
             request, limit_s = claim.renew()
             kept = True
             with contextlib.suppress(TenureError):  # there is time to retry
-                kept = claim.was_renewed(await self._backend.dispatch_once_for_asyncio(request, limit_s))
+                kept = claim.was_renewed(await self._backend.send_async(request, limit_s))
             if self._block is not block:  # it was left in another thread
                 claim.end()
                 return

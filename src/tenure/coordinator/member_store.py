@@ -111,7 +111,7 @@ class Store(KeyValue):
 
     async def __aexit__(self, *exc_info: Any) -> None:
         try:
-            await self._end_services_for_asyncio()
+            await self._end_services_async()
         finally:
             self._stop_reopening()
             await self.engine.aio.close()

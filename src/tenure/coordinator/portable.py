@@ -23,6 +23,7 @@ __all__ = [
     "deduplication",
     "encode",
     "locks",
+    "pin",
     "transaction",
 ]
 
@@ -30,6 +31,7 @@ REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
 CLIENT_NUMBER = 1 << 61
 DIGEST_BITS = 24
 UNDECIDED = object()
+pin = None  # only a replica has states to pin
 
 
 class ReplyError(Exception):
@@ -54,7 +56,7 @@ class LeaseReads:
     def _get_now(self, *arguments: object) -> object:
         return UNDECIDED
 
-    _get_many_now = _hold_now = _left_ms_now = _get_now
+    _get_many_now = _left_ms_now = _get_now
 
 
 class LimitShortcut:

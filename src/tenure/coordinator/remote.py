@@ -24,18 +24,18 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._forks import PerProcess, is_uwsgi_master
 from tenure.config import check_seconds
+from tenure.coordinator.backend import Backend
 from tenure.coordinator.clock import now_s
-from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import refusal
 from tenure.coordinator.connection import Connection
 from tenure.coordinator.encoding import ReplyError, locks
 from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
+from tenure.coordinator.reads import USE_RUN
 from tenure.coordinator.repetitions import as_repetition
 from tenure.coordinator.sessions import REPEATED_S, SMALL_ANSWER_BYTES, Session
 from tenure.coordinator.signals import is_from_signal_handler
 from tenure.coordinator.thread_pool import ThreadPool
 from tenure.engine.addresses import dialled
-from tenure.engine.protocol import ProposalResult
 from tenure.errors import (
     Closed,
     CredentialsError,
@@ -49,7 +49,6 @@ from tenure.errors import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 
-    from tenure.coordinator.backend import HeldState
     from tenure.coordinator.commands import Key
     from tenure.coordinator.transactions import Transaction
 
@@ -66,8 +65,6 @@ NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 # Replies that mean "not executed"; a retry or another member may succeed.
 ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
-NEEDS_A_MEMBER = "this needs a member in this process: `tenure.open`"
-USE_RUN = "reads over a connection would block the event loop: use `run`, whose function has a thread"
 MOST_THREADS = 256  # worker threads for asyncio's calls; as many again wait for locks
 
 T = TypeVar("T")
@@ -137,7 +134,7 @@ class Own:
         self.waiting_threads = ThreadPool(MOST_THREADS, "tenure-wait")
 
 
-class Remote(CommandReads):
+class Remote(Backend):
     """The `Backend` of `tenure.connect`: it asks any member that it can reach."""
 
     def __init__(
@@ -157,33 +154,36 @@ class Remote(CommandReads):
         if self._closed:
             raise Closed("the connection is closed")
 
-    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
         kind = KINDS.get(locks.kind_of(request))
         if kind is not None:  # a repetition finds the same holder
             command = b"TENURE.TAKE" if kind is Kind.WAIT else b"TENURE.CALL"
-            return ProposalResult(0, 0, self.ask([command, request], timeout, kind))
+            answer: bytes = self.ask([command, request], timeout_s, kind)
+            return answer
         own = self._own.get()
         session = own.session
         try:
-            return self._call(session, request, timeout)
+            return self._call(session, request, timeout_s)
         except InvalidArgument as refused:
             if refused.details.get("reason") != NUMBER_TAKEN:
                 raise
         if own.session is session:  # it is shared with a copy of this process, as of a machine that was cloned
             own.session = Session()
-        return self._call(own.session, request, timeout)
+        return self._call(own.session, request, timeout_s)
 
-    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
-        """Like `dispatch_once`, for asyncio."""
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
         waits = locks.kind_of(request) == locks.TAKE
-        return await self.in_thread(partial(self.dispatch_once, request, timeout=timeout_s), waits=waits)
+        return await self.in_thread(partial(self.send, request, timeout_s), waits=waits)
 
-    def _call(self, session: Session, request: bytes, timeout_s: float | None) -> ProposalResult:
-        answer = session.once(request, lambda numbered: self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE))
+    def _call(self, session: Session, request: bytes, timeout_s: float | None) -> bytes:
+        answer: bytes = session.once(
+            request, lambda numbered: self.ask([b"TENURE.CALL", numbered], timeout_s, Kind.WRITE)
+        )
         if len(answer) > SMALL_ANSWER_BYTES:
             self._own.get().had_large_answer = True
-        return ProposalResult(0, 0, answer)
+        return answer
 
     async def in_thread(self, call: Callable[[], T], *, waits: bool = False) -> T:
         """Run a blocking call on a worker thread. `waits`: it may block for as long as its caller waits."""
@@ -209,26 +209,13 @@ class Remote(CommandReads):
             if is_passing:
                 threads.shutdown(wait=done.done())
 
-    def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `CommandReads`."""
-        return self.ask(words, timeout_s)
-
-    async def read_for_asyncio(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `CommandReads`."""
-        return await self.in_thread(partial(self.ask, words, timeout_s))
-
-    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
-        """Refused: reading the state would block the event loop."""
-        raise InvalidArgument(USE_RUN, field="snapshot")
-
-    def state_hash(self) -> int:
-        """Refused: only members have a state."""
-        raise InvalidArgument(NEEDS_A_MEMBER, field="state_hash")
-
-    def date_ms(self) -> int:
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
-        seconds, microseconds = self.ask([b"TIME"], None)
-        return int(seconds) * 1000 + int(microseconds) // 1000
+        return self.ask(command, timeout_s)
+
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        return await self.in_thread(partial(self.ask, command, timeout_s))
 
     def obstacle(self) -> str:
         """See `Backend`. Calls that time out together share one answer."""
@@ -369,7 +356,11 @@ class Remote(CommandReads):
             while True:
                 own.idle.pop().close()
 
-    def close(self) -> None:
+    async def close_async(self) -> None:
+        """See `Backend`. Closing sockets needs no thread."""
+        self.close()
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Close all connections. Requests in progress are still answered, but waits for locks are cancelled."""
         own = self._own.get()
         try:
@@ -411,7 +402,7 @@ class Connected(KeyValue):
 
     def __init__(self, remote: Remote) -> None:
         self._remote = remote
-        self._bind(remote)
+        super().__init__(remote, None)
 
     @property
     def aio(self) -> AsyncConnected:
@@ -442,7 +433,7 @@ class Connected(KeyValue):
 
     async def __aexit__(self, *exc_info: Any) -> None:
         try:
-            await self._end_services_for_asyncio()
+            await self._end_services_async()
         finally:
             self.close()
 

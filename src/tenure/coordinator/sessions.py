@@ -69,7 +69,7 @@ class Session:
                 else:
                     self._open[number] = now_s() + UNDER_WAY_S
 
-    async def once_for_asyncio(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
+    async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
         """See `once`."""
         ticket: list[int] = []
         is_over = False

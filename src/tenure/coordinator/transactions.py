@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
 from tenure._forks import PerProcess
+from tenure.coordinator import reads
+from tenure.coordinator.backend import backend_of
 from tenure.coordinator.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure.coordinator.encoding import transaction
 from tenure.coordinator.instant import Draft, Instant
@@ -28,10 +30,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator.backend import Backend
+    from tenure.coordinator.backend import Backend, BackendSource
     from tenure.coordinator.commands import Key
-    from tenure.coordinator.dispatcher import Dispatcher
-    from tenure.engine.protocol import ProposalResult
 
 __all__ = ["Transaction", "Transactions"]
 
@@ -54,19 +54,14 @@ class Transaction(Snapshot):
     _instant: Draft | None
     made: int
 
-    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine, timeout: float | None) -> None:
-        from tenure.coordinator.member_backend import MemberBackend  # needs the compiled core
-
-        self._bind(MemberBackend(coordinator, machine), timeout)
-
-    def _bind(self, backend: Backend, timeout: float | None) -> Self:
-        """Initialise it over any backend; the public constructor takes a member's."""
+    def __init__(
+        self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None, timeout: float | None
+    ) -> None:
         super().__init__(None)
-        self._backend = backend
+        self._backend = backend_of(coordinator, machine)
         self._timeout = timeout
         self._deadline: float | None = None
         self.made = 0
-        return self
 
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
         """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
@@ -115,35 +110,34 @@ class Transaction(Snapshot):
 
     def __enter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(self._backend.hold(self._timeout))
+        self._instant = Draft(reads.newest_state(self._backend, self._timeout))
         return self
 
     def __exit__(self, kind: object, *exc_info: Any) -> None:
         draft = self._end(kind)
         if draft is not None:
-            self.made = judged(draft, self._backend.dispatch_once(draft.request(), timeout=left_of(self._deadline)))
+            self.made = judged(draft, self._backend.send(draft.request(), left_of(self._deadline)))
 
     async def __aenter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(await self._backend.hold_for_asyncio(self._timeout))
+        self._instant = Draft(await reads.newest_state_async(self._backend, self._timeout))
         return self
 
     async def __aexit__(self, kind: object, *exc_info: Any) -> None:
         draft = self._end(kind)
         if draft is not None:
-            result = await self._backend.dispatch_once_for_asyncio(draft.request(), left_of(self._deadline))
-            self.made = judged(draft, result)
+            answer = await self._backend.send_async(draft.request(), left_of(self._deadline))
+            self.made = judged(draft, answer)
 
 
-def judged(draft: Draft, result: ProposalResult) -> int:
+def judged(draft: Draft, answer: bytes) -> int:
     """Return the version that a commit created.
 
     Raises:
         Conflict: it was not carried out, since something that it has read has changed.
         StoreFull: it was not carried out, since the store is full.
     """
-    assert result.value is not None
-    said, number = transaction.decode(result.value)
+    said, number = transaction.decode(answer)
     if said == transaction.CHANGED:
         raise Conflict("something that was read has changed meanwhile", key=draft.read(number))
     if said == transaction.FULL:
@@ -161,7 +155,7 @@ class Transactions:
 
     def begin(self, timeout: float | None) -> Transaction:
         """One transaction, for `with` or `async with`."""
-        return Transaction.__new__(Transaction)._bind(self._backend, timeout)
+        return Transaction(self._backend, None, timeout)
 
     def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
         """Run `function` as a transaction, and retry it after conflicts."""
@@ -185,7 +179,7 @@ class Transactions:
             raise Timeout(NEVER_ITS_TURN) from conflict
         return turn
 
-    async def run_for_asyncio(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
+    async def run_async(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
         """The same; `function` may be a coroutine function."""
 
         async def attempt(left_s: float | None) -> T:
@@ -199,10 +193,10 @@ class Transactions:
         """The same for an adapter, which uses raw keys and values."""
 
         async def attempt(left_s: float | None) -> T:
-            draft = Draft(await self._backend.hold_for_asyncio(left_s, database), database)
+            draft = Draft(await reads.newest_state_async(self._backend, left_s, database), database)
             answer = function(draft)
             if draft.writes:
-                judged(draft, await self._backend.dispatch_once_for_asyncio(draft.request(), left_s))
+                judged(draft, await self._backend.send_async(draft.request(), left_s))
             return answer
 
         return await self._repeat(attempt, None)
@@ -213,7 +207,7 @@ class Transactions:
 
     def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
         """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
-        state = self._backend.hold_now(database, fenced=fenced)
+        state = reads.state_now(self._backend, database, fenced=fenced)
         return None if state is None else Instant(state, database)
 
     async def instant(self, database: int, *, fenced: bool) -> Instant:
@@ -221,7 +215,7 @@ class Transactions:
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now
-        return Instant(await self._backend.hold_for_asyncio(None, database), database)
+        return Instant(await reads.newest_state_async(self._backend, None, database), database)
 
     async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
         deadline = deadline_of(timeout_s)

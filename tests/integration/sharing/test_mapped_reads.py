@@ -40,8 +40,8 @@ def every_read(store):
 
 
 def test_a11_leader_and_follower_read_acknowledged_writes_from_memory(directory, monkeypatch):
-    monkeypatch.setattr(SocketBackend, "read", None)
-    monkeypatch.setattr(SocketBackend, "read_for_asyncio", None)
+    monkeypatch.setattr(SocketBackend, "query", None)
+    monkeypatch.setattr(SocketBackend, "query_async", None)
     group = {"cluster": "c", "members": free_addresses([1, 2]), "config": tenure.Config(call_timeout_s=40)}
     with contextlib.ExitStack() as stack:
         stores = [

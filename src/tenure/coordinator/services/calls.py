@@ -58,8 +58,8 @@ class ServiceCalls:
         if not exact and (limiter is None or not limiter.here[0]):
             limiter = self._own_limiter()
         if limiter is None:
-            result = self._backend.dispatch_once(exact_request(key, limit, per), timeout=timeout)
-            return exact_decision(outcome(result), limit)
+            answer = self._backend.send(exact_request(key, limit, per), timeout)
+            return exact_decision(outcome(answer), limit)
         decision = limiter.decide_quickly(key, limit, per)
         return limiter.decide(key, limit, per, timeout) if decision is None else decision
 
@@ -118,7 +118,7 @@ class ServiceCalls:
         if self._background is not None:
             self._background.close(timeout_s)
 
-    async def _end_services_for_asyncio(self) -> None:
+    async def _end_services_async(self) -> None:
         """The same, while the event loop lets scheduled coroutines finish."""
         if self._background is not None:
             await asyncio.to_thread(self._background.close)
@@ -146,8 +146,8 @@ class AsyncServiceCalls:
         if not exact and (limiter is None or not limiter.here[0]):
             limiter = store._own_limiter()
         if limiter is None:
-            result = await store._backend.dispatch_once_for_asyncio(exact_request(key, limit, per), timeout)
-            return exact_decision(outcome(result), limit)
+            answer = await store._backend.send_async(exact_request(key, limit, per), timeout)
+            return exact_decision(outcome(answer), limit)
         decision = limiter.decide_quickly(key, limit, per)
         return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
 

@@ -157,7 +157,7 @@ class Attachment:
         self._channels.add(channel)
         return channel
 
-    async def ask_for_asyncio(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+    async def ask_async(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """See `ask`."""
         loop = asyncio.get_running_loop()
         channel = self._by_loop.get(loop)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from tenure._store.lease_reads import LeaseReads
 from tenure.coordinator.arguments import MemberArguments
+from tenure.coordinator.keyvalue import KeyValue
 from tenure.coordinator.member_store import Store
 from tenure.coordinator.sharing.descriptors import fill_standard_streams
 from tenure.coordinator.sharing.directory import SharedDirectory
@@ -41,7 +42,7 @@ class SharedEngine:
     def _read_handle(self) -> ReadHandle:
         """The handle for `tenure_fence_from_object`. The holder's mapping is picked up first, so it need not ask."""
         if not self._backend.is_closed():
-            self._backend.refresh_lease_source()
+            self._backend.view()
         return LeaseReads(*self._backend.lease_source)._read_handle()
 
     def __dir__(self) -> list[str]:
@@ -58,7 +59,7 @@ class SharedStore(Store):
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path
-        self._bind(MappedBackend(shared, arguments, is_copy=is_copy))
+        KeyValue.__init__(self, MappedBackend(shared, arguments, is_copy=is_copy), None)
         self.engine = SharedEngine(self._backend)
 
     @property

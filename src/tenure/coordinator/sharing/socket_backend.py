@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 from tenure._host.local_front import CALL, FENCE
 from tenure.config import check_seconds, checked_config, refuse
 from tenure.coordinator.arguments import IDENTITY, differences
+from tenure.coordinator.backend import Backend
 from tenure.coordinator.clock import now_s
-from tenure.coordinator.command_reads import CommandReads
 from tenure.coordinator.commands import outcome
 from tenure.coordinator.encoding import encode, locks
 from tenure.coordinator.repetitions import as_repetition
@@ -27,14 +27,12 @@ from tenure.coordinator.sharing.link import POLL_S, links_of_process
 from tenure.coordinator.sharing.messages import check_plain, receive, send
 from tenure.engine.cluster_name import cluster_uuid
 from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
-from tenure.engine.protocol import ProposalResult
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from tenure.coordinator.arguments import MemberArguments
-    from tenure.coordinator.backend import HeldState
     from tenure.coordinator.sharing.attachment import Attachment
     from tenure.coordinator.sharing.directory import SharedDirectory
     from tenure.coordinator.sharing.link import Link
@@ -53,8 +51,10 @@ WRITE = Call.WRITE  # looking a member up in its enum is slow
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 
 
-class SocketBackend(CommandReads):
+class SocketBackend(Backend):
     """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
+
+    may_block_a_loop = True  # the member is on this machine
 
     def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
         """The `arguments` of a copy are those that the member once had, so they must not change it back."""
@@ -121,54 +121,44 @@ class SocketBackend(CommandReads):
 
     # ---------------------------------------------------------------------------------------------------------- threads
 
-    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`. A lock's request needs no number: a repetition finds the same holder."""
-        attempts = Attempts(self, WRITE, timeout)
-        return attempts.run(request) if locks.kind_of(request) else attempts.link.session.once(request, attempts.run)
+        attempts = Attempts(self, WRITE, timeout_s)
+        _, answer = (
+            attempts.run(request) if locks.kind_of(request) else attempts.link.session.once(request, attempts.run)
+        )
+        return answer
 
-    def fence(self, timeout_s: float | None) -> int:
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        return outcome(Attempts(self, Call.READ, timeout_s).run(encode(command))[1])
+
+    def read_index(self, timeout_s: float | None) -> int:
         """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
-        return Attempts(self, Call.READ, timeout_s).run(b"").index
-
-    def read(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `CommandReads`."""
-        return outcome(Attempts(self, Call.READ, timeout_s).run(encode(words)))
+        return Attempts(self, Call.READ, timeout_s).run(b"")[0]
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
 
-    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
         attempts = Attempts(self, WRITE, timeout_s)
         if locks.kind_of(request):
-            return await attempts.run_for_asyncio(request)
-        return await attempts.link.session.once_for_asyncio(request, attempts.run_for_asyncio)
+            return (await attempts.run_async(request))[1]
+        return (await attempts.link.session.once_async(request, attempts.run_async))[1]
 
-    async def fence_for_asyncio(self, timeout_s: float | None) -> int:
-        """See `fence`."""
-        return (await Attempts(self, Call.READ, timeout_s).run_for_asyncio(b"")).index
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        return outcome((await Attempts(self, Call.READ, timeout_s).run_async(encode(command)))[1])
 
-    async def read_for_asyncio(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `CommandReads`."""
-        return outcome(await Attempts(self, Call.READ, timeout_s).run_for_asyncio(encode(words)))
-
-    async def hold_for_asyncio(self, timeout_s: float | None, database: int = 0) -> HeldState:
-        """See `Backend`. Each read of the state blocks the event loop for a round trip."""
-        await self.fence_for_asyncio(timeout_s)
-        return self.hold(timeout_s, database)
+    async def read_index_async(self, timeout_s: float | None) -> int:
+        """See `read_index`."""
+        return (await Attempts(self, Call.READ, timeout_s).run_async(b""))[0]
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 
     def obstacle(self) -> str:
         """See `Backend`."""
         return Attempts(self, Call.READ, None)._obstacle(b"")
-
-    def state_hash(self) -> int:
-        """See `Backend`."""
-        return int(self.ask_holder("state_hash"))
-
-    def date_ms(self) -> int:
-        """See `Backend`."""
-        return int(self.ask_holder("date_ms"))
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""
@@ -228,7 +218,10 @@ def ask_once(link: Link, call: object, timeout_s: float) -> Any:
 
 
 class Attempts:
-    """One call, which is sent until it has an outcome. An empty request is a fence."""
+    """One call, which is sent until it has an outcome. An empty request is a fence.
+
+    It returns the index that the member has applied, and the answer.
+    """
 
     __slots__ = ("_backend", "_begun", "_call", "_in_doubt", "_request", "deadline", "link")
 
@@ -246,7 +239,7 @@ class Attempts:
             raise given_up(call)
         self.deadline = self._begun + limit_s
 
-    def run(self, request: bytes) -> ProposalResult:
+    def run(self, request: bytes) -> tuple[int, bytes]:
         self._request = request
         if len(request) > self.link.welcome["max_frame_bytes"]:
             raise self._error(Code.TOO_LARGE, b"")
@@ -258,12 +251,12 @@ class Attempts:
                 if attachment is None
                 else attachment.ask(kind, self._request, self.deadline, self._backend.is_closed)
             )
-            code, index, term, answer = reply
+            code, index, _, answer = reply
             if code == OK:
-                return ProposalResult(index, term, answer)
+                return index, answer
             time.sleep(self.failed(code, answer))
 
-    async def run_for_asyncio(self, request: bytes) -> ProposalResult:
+    async def run_async(self, request: bytes) -> tuple[int, bytes]:
         self._request = request
         if len(request) > self.link.welcome["max_frame_bytes"]:
             raise self._error(Code.TOO_LARGE, b"")
@@ -273,11 +266,11 @@ class Attempts:
             reply = (
                 NOT_SENT
                 if attachment is None
-                else await attachment.ask_for_asyncio(kind, self._request, self.deadline, self._backend.is_closed)
+                else await attachment.ask_async(kind, self._request, self.deadline, self._backend.is_closed)
             )
-            code, index, term, answer = reply
+            code, index, _, answer = reply
             if code == OK:
-                return ProposalResult(index, term, answer)
+                return index, answer
             await asyncio.sleep(self.failed(code, answer))
 
     def failed(self, code: int, answer: bytes = b"") -> float:
