@@ -31,6 +31,7 @@ import multiprocessing
 import os
 import platform
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -481,7 +482,7 @@ class BuildExt(build_ext):
 
 
 class BuildPy(build_py):
-    """Ships the public C interface: `tenure/capi.pxd` and the header it needs."""
+    """Ships the public C interface, `tenure/capi.pxd` and its header, and stubs for the old import paths."""
 
     def run(self) -> None:
         if WITHOUT_EXPIRY_CHECK:
@@ -492,10 +493,27 @@ class BuildPy(build_py):
                 target = Path(self.build_lib) / "tenure" / source.name
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(source, target)
+            for target, text in self.stubs_of_moved_modules().items():
+                target.parent.mkdir(parents=True, exist_ok=True)
+                target.write_text(text)
 
     def get_outputs(self, include_bytecode: bool = True) -> list[str]:
         outputs: list[str] = super().get_outputs(include_bytecode)
-        return [*outputs, *(str(Path(self.build_lib) / "tenure" / source.name) for source in self.interface())]
+        interface = (Path(self.build_lib) / "tenure" / source.name for source in self.interface())
+        stubs = () if self.editable_mode else self.stubs_of_moved_modules()
+        return [*outputs, *map(str, interface), *map(str, stubs)]
+
+    def stubs_of_moved_modules(self) -> dict[Path, str]:
+        """Type checkers do not run the finder that serves these paths."""
+        recorded = runpy.run_path(str(ROOT / "src" / "tenure" / "_compat" / "paths.py"))["RECORDED"]
+        stubs = {}
+        for module, successors in recorded.items():
+            path = Path(self.build_lib, *module.split("."))
+            is_package = any(other.startswith(f"{module}.") for other in recorded)
+            names = [successors] if isinstance(successors, str) else successors
+            text = "".join(f"from {name} import *\n" for name in names)
+            stubs[path / "__init__.pyi" if is_package else path.with_suffix(".pyi")] = text
+        return stubs
 
     @staticmethod
     def interface() -> list[Path]:

@@ -8,24 +8,27 @@
 Importing this package loads only the standard library. The compiled core is loaded on first use.
 """
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
 
 from tenure import errors
+from tenure._compat.finder import MovedModules
 from tenure._version import __version__
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
+    from tenure._api.changes import Change
+    from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+    from tenure._api.locks import AsyncLock, Lock
+    from tenure._api.services.limits import Decision
+    from tenure._api.services.schedules import LastRun, Run, Schedule
+    from tenure._api.snapshots import Snapshot
+    from tenure._api.transactions import Transaction
+    from tenure._open import open  # noqa: A004 - as in shelve, dbm and gzip
+    from tenure._remote.store import connect
     from tenure.config import Config
-    from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
-    from tenure.coordinator.locks import AsyncLock, Lock
-    from tenure.coordinator.remote import connect
-    from tenure.coordinator.services.limits import Decision
-    from tenure.coordinator.services.schedules import LastRun, Run, Schedule
-    from tenure.coordinator.snapshots import Snapshot
-    from tenure.coordinator.store import Store, open  # noqa: A004 - as in shelve, dbm and gzip
-    from tenure.coordinator.transactions import Transaction
-    from tenure.coordinator.watching import Change
+    from tenure.store import Store
 
 __all__ = [
     "AsyncKeyValue",
@@ -49,27 +52,31 @@ __all__ = [
 ]
 
 _MODULE_OF = {
-    "AsyncKeyValue": "tenure.coordinator.keyvalue",
-    "AsyncLock": "tenure.coordinator.locks",
-    "Change": "tenure.coordinator.watching",
+    "AsyncKeyValue": "tenure._api.keyvalue",
+    "AsyncLock": "tenure._api.locks",
+    "Change": "tenure._api.changes",
     "Config": "tenure.config",
-    "Decision": "tenure.coordinator.services.limits",
-    "KeyValue": "tenure.coordinator.keyvalue",
-    "LastRun": "tenure.coordinator.services.schedules",
-    "Lock": "tenure.coordinator.locks",
-    "Run": "tenure.coordinator.services.schedules",
-    "Schedule": "tenure.coordinator.services.schedules",
-    "Snapshot": "tenure.coordinator.snapshots",
-    "Store": "tenure.coordinator.store",
-    "Transaction": "tenure.coordinator.transactions",
-    "connect": "tenure.coordinator.remote",
-    "open": "tenure.coordinator.store",
+    "Decision": "tenure._api.services.limits",
+    "KeyValue": "tenure._api.keyvalue",
+    "LastRun": "tenure._api.services.schedules",
+    "Lock": "tenure._api.locks",
+    "Run": "tenure._api.services.schedules",
+    "Schedule": "tenure._api.services.schedules",
+    "Snapshot": "tenure._api.snapshots",
+    "Store": "tenure.store",
+    "Transaction": "tenure._api.transactions",
+    "connect": "tenure._remote.store",
+    "open": "tenure._open",
 }
+
+sys.meta_path.append(MovedModules())
 
 if not TYPE_CHECKING:  # a type checker would accept every misspelt name
 
     def __getattr__(name: str) -> object:
         """Import a public name on first use."""
+        if name in {"coordinator", "engine"}:  # in earlier releases, `connect` loaded them
+            return import_module(f"tenure.{name}")
         if name not in _MODULE_OF:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         if name in {"Store", "open"}:

@@ -6,7 +6,7 @@ __all__: list[str] = []
 
 if __name__ == "__main__":
     gc.disable()  # calls wait for this process, and its imports leave nothing to collect
-    from tenure.coordinator.sharing.keeping import main
+    from tenure._shared.keeper import main
 
     gc.freeze()
     gc.enable()

@@ -33,7 +33,7 @@ def package_of(name: str) -> str:
 def upward(user: str, used: str) -> bool:
     """Whether the package `used` is above `user`, or is outside the compiled core."""
     if used not in COMPILED_ORDER:
-        return used not in {"errors", "_forks"}  # the edge raises from one, and tells the other of its descriptors
+        return used not in {"errors", "_process"}  # the edge raises from one, and tells the other of its descriptors
     return COMPILED_ORDER.index(used) < COMPILED_ORDER.index(user)
 
 

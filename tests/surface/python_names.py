@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import re
+import runpy
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -68,10 +69,25 @@ def described(one: griffe.Object) -> str:
     return str(one.kind.value)
 
 
+def moved_modules(root: Path) -> dict[str, str | tuple[str, ...]]:
+    """The table of old import paths, if this checkout has one."""
+    table = root / "src" / "tenure" / "_compat" / "paths.py"
+    return runpy.run_path(str(table))["MOVED"] if table.exists() else {}
+
+
+def paths_today(path: str, moved: dict[str, str | tuple[str, ...]]) -> list[str]:
+    """Where `import` looks for a name of an earlier release."""
+    module = max((module for module in moved if path.startswith(f"{module}.")), key=len, default=None)
+    if module is None:
+        return [path]
+    successors = [moved[module]] if isinstance(moved[module], str) else moved[module]
+    return [successor + path.removeprefix(module) for successor in successors]
+
+
 def public_names(root: Path, promised: Iterable[str] = ()) -> dict[str, str]:
     """What every public name of the checkout `root` is. What is the same as another one says `= PATH`.
 
-    Names that were promised before are looked up wherever they are, whether their module exports them or not.
+    Names that were promised before are looked up wherever they are, also through the table of old import paths.
     """
     tree = griffe.load("tenure", search_paths=[root / "src"], allow_inspection=False)
     found: dict[str, str] = {}
@@ -102,8 +118,11 @@ def public_names(root: Path, promised: Iterable[str] = ()) -> dict[str, str]:
         for name in exported(module):
             if not is_private(name):
                 add(f"{module.path}.{name}", module[name])
+    moved = moved_modules(root)
     for path in sorted(promised):
         if path not in found:
-            with contextlib.suppress(KeyError, griffe.AliasResolutionError):
-                add(path, tree[path.removeprefix("tenure.")])
+            for today in paths_today(path, moved):
+                with contextlib.suppress(KeyError, griffe.AliasResolutionError):
+                    add(path, tree[today.removeprefix("tenure.")])
+                    break
     return dict(sorted(found.items()))

@@ -15,7 +15,7 @@ cdef object new_tuple = tuple.__new__
 
 @cython.final
 cdef class LimitShortcut:
-    """See `tenure.coordinator.services.limits` for the windows, their lock and the rules."""
+    """See `tenure._api.services.limits` for the windows, their lock and the rules."""
 
     cdef dict windows
     cdef object acquire, release, clock, decision, otherwise

@@ -11,12 +11,13 @@ from functools import partial
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
+from tenure._api import commands
 from tenure._bench import load
 from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.timing import call_ns, each_call_ns
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
-from tenure.coordinator import Coordinator, commands
+from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine, State
 from tenure.engine.credentials import new_secret
 from tenure.engine.memory_limit import resident_bytes

@@ -18,7 +18,7 @@ from tenure._bench.live import LiveCluster
 from tenure._bench.results import Finding, Goal, found_in_turns
 from tenure._bench.suite import PAYLOAD_BYTES, Report
 from tenure._bench.timing import in_turns
-from tenure.coordinator.connection import Connection
+from tenure._remote.connection import Connection
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

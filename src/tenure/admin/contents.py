@@ -11,13 +11,13 @@ import logging
 import struct
 from typing import TYPE_CHECKING, Any
 
+from tenure._api.commands import outcome
+from tenure._api.keyvalue import ROLE
+from tenure._api.snapshots import span
 from tenure._redis import codec
 from tenure._store.machine import KeyValueMachine
+from tenure.adapters.space import OWN
 from tenure.admin import wire
-from tenure.coordinator.adapter_store import OWN
-from tenure.coordinator.commands import outcome
-from tenure.coordinator.keyvalue import ROLE
-from tenure.coordinator.snapshots import span
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:

@@ -18,11 +18,11 @@ from tenure.errors import TenureError
 
 if TYPE_CHECKING:
     from tenure.admin.tls import ServerCertificate
-    from tenure.coordinator.arguments import MemberArguments
     from tenure.coordinator.coordinator import Coordinator
+    from tenure.engine._arguments import MemberArguments
     from tenure.engine.native import NativeEngine
 
-__all__: list[str] = []
+__all__ = ["start_admin", "start_endpoint"]
 
 
 def start_endpoint(
@@ -59,7 +59,7 @@ def start_endpoint(
     )
 
 
-def start_configured_endpoint(engine: NativeEngine, coordinator: Coordinator, given: MemberArguments) -> AdminServer:
+def start_admin(engine: NativeEngine, coordinator: Coordinator, given: MemberArguments) -> AdminServer:
     """Start the endpoint that the arguments of `tenure.open` ask for."""
     admins = given.admin if isinstance(given.admin, Mapping) else {}
     address = admins.get(given.member_id or 1, given.admin)

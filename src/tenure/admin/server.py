@@ -25,7 +25,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._core.reserve import must_refuse
-from tenure._forks import this_process
+from tenure._process.forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text
 from tenure.config import check_listen_address

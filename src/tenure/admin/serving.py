@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from tenure.admin.server import AdminServer
     from tenure.admin.tls import ServerCertificate
-    from tenure.coordinator.store import Store
+    from tenure.store import Store
 
 __all__ = ["serve"]
 

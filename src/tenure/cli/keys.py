@@ -23,7 +23,7 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout,
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure.coordinator.remote import Connected
+    from tenure._remote.store import Connected
 
 __all__ = ["get", "keys", "locks", "set_", "watch"]
 
@@ -75,7 +75,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
 
 def connection(addresses: str, password_file: Path | None, ca: Path | None, timeout_s: float) -> Connected:
     """Connect as the options say."""
-    from tenure.coordinator.remote import connect
+    from tenure._remote.store import connect
 
     password = os.environ.get(PASSWORD_VARIABLE) or None
     try:
@@ -169,7 +169,7 @@ def watch(store: Connected, prefix: str, count: int | None, as_json: bool) -> No
 @with_store
 def locks(store: Connected, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
-    from tenure.coordinator.keyvalue import ROLE
+    from tenure._api.keyvalue import ROLE
 
     held = store._backend.query([b"TENURE.LOCKS"], None)
     if not as_json:

@@ -480,8 +480,8 @@ class ServedMember:
 def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
     """The endpoint for DynamoDB clients."""
     from tenure.adapters import dynamodb
+    from tenure.adapters.space import StoreSpace
     from tenure.admin.tls import certificate_of
-    from tenure.coordinator.adapter_store import StoreSpace
 
     assert settings.own.dynamodb is not None
     certificate = certificate_of(settings.config)

@@ -1,21 +1,23 @@
-"""The application-facing API: stores, transactions, locks and watches. A `Coordinator` wraps one group's engine."""
+"""Commands and fenced reads over engines. `Coordinator` serves one group, and `ShardedCoordinator` several."""
 
 from __future__ import annotations
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from tenure._compat.finder import moved_module
+
 if TYPE_CHECKING:
+    from tenure._api.changes import Change
+    from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+    from tenure._api.locks import AsyncLock, Lock
+    from tenure._api.services.limits import Decision
+    from tenure._api.services.schedules import LastRun, Run, Schedule
+    from tenure._api.snapshots import Snapshot
+    from tenure._api.transactions import Transaction
     from tenure._store.machine import KeyValueMachine
     from tenure.coordinator.coordinator import Coordinator
-    from tenure.coordinator.keyvalue import AsyncKeyValue, KeyValue
-    from tenure.coordinator.locks import AsyncLock, Lock
-    from tenure.coordinator.services.limits import Decision
-    from tenure.coordinator.services.schedules import LastRun, Run, Schedule
     from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
-    from tenure.coordinator.snapshots import Snapshot
-    from tenure.coordinator.transactions import Transaction
-    from tenure.coordinator.watching import Change
 
 __all__ = [
     "AsyncKeyValue",
@@ -35,30 +37,16 @@ __all__ = [
     "Transaction",
 ]
 
-MODULE_OF = {
-    "AsyncKeyValue": "keyvalue",
-    "AsyncLock": "locks",
-    "Change": "watching",
-    "Coordinator": "coordinator",
-    "Decision": "services.limits",
-    "KeyValue": "keyvalue",
-    "LastRun": "services.schedules",
-    "Lock": "locks",
-    "Run": "services.schedules",
-    "Schedule": "services.schedules",
-    "ShardedCoordinator": "sharded",
-    "ShardedKeyValue": "sharded",
-    "Snapshot": "snapshots",
-    "Transaction": "transactions",
+_MODULE_OF = {
+    "Coordinator": "tenure.coordinator.coordinator",
+    "KeyValueMachine": "tenure._store.machine",
+    "ShardedCoordinator": "tenure.coordinator.sharded",
+    "ShardedKeyValue": "tenure.coordinator.sharded",
 }
 
 
 def __getattr__(name: str) -> Any:
-    """Import the names that need compiled code lazily, on first use."""
-    if name in MODULE_OF:
-        return getattr(import_module(f"tenure.coordinator.{MODULE_OF[name]}"), name)
-    if name == "KeyValueMachine":
-        from tenure._store.machine import KeyValueMachine
-
-        return KeyValueMachine
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    """Import a public name on first use. The classes of the store's calls are those that `tenure` exports."""
+    if name in __all__:
+        return getattr(import_module(_MODULE_OF.get(name, "tenure")), name)
+    return moved_module(__name__, name)

@@ -21,15 +21,15 @@ from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
-from tenure.coordinator.member_backend import MemberBackend, awaited
+from tenure.coordinator._backend import MemberBackend, awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State
 from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from tenure.coordinator.keyvalue import KeyValue
-    from tenure.coordinator.transactions import Transaction
+    from tenure._api.keyvalue import KeyValue
+    from tenure._api.transactions import Transaction
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["Coordinator"]
@@ -176,8 +176,8 @@ class Coordinator:
             InvalidArgument: the engine's state machine is not a `KeyValueMachine`.
         """
         if self._kv is None:
+            from tenure._api.keyvalue import KeyValue
             from tenure._store.machine import KeyValueMachine
-            from tenure.coordinator.keyvalue import KeyValue
 
             if not isinstance(self._machine, KeyValueMachine):
                 raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")

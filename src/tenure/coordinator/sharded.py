@@ -12,17 +12,17 @@ from heapq import merge
 from itertools import islice
 from typing import TYPE_CHECKING, Self, TypeVar, overload
 
-from tenure.coordinator.commands import deadline_of, key_bytes, left_of
+from tenure._api.commands import deadline_of, key_bytes, left_of
+from tenure._api.group_keys import GroupKeyValue
 from tenure.coordinator.coordinator import Coordinator
-from tenure.coordinator.group_keys import GroupKeyValue
 from tenure.errors import InvalidArgument, SpansGroups
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-    from tenure.coordinator.commands import Key
-    from tenure.coordinator.keyvalue import KeyValue
-    from tenure.coordinator.transactions import Transaction
+    from tenure._api.commands import Key
+    from tenure._api.keyvalue import KeyValue
+    from tenure._api.transactions import Transaction
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
 

@@ -19,6 +19,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from tenure._host.python.completions import CompletionInbox
+from tenure._process.greenlets import gevent_monkey
 from tenure.engine.outcome import Code
 from tenure.errors import InvalidArgument, Overloaded
 
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from tenure._host.python.group_core import GroupCore
     from tenure.engine.outcome import Outcome
 
-__all__ = ["PatchedCore", "call_blocking", "check_threads", "gevent_monkey", "new_thread", "starter", "suited"]
+__all__ = ["PatchedCore", "check_threads", "new_thread", "suited"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -48,38 +49,12 @@ class Thread(Protocol):
     def is_alive(self) -> bool: ...
 
 
-def gevent_monkey() -> Any:
-    """Return `gevent.monkey` if it has patched this process, else None."""
-    monkey = sys.modules.get("gevent.monkey")
-    return monkey if monkey is not None and monkey.is_anything_patched() else None
-
-
-def call_blocking(function: Callable[..., object], *arguments: object) -> None:
-    """Call a function that sleeps in compiled code. Under gevent, other greenlets run meanwhile."""
-    if gevent_monkey() is None:
-        function(*arguments)
-    else:
-        from gevent import get_hub
-
-        get_hub().threadpool.apply(function, arguments)
-
-
 def new_thread(name: str, body: Callable[[], None]) -> Thread:
     """Create an OS-level daemon thread, without starting it."""
     monkey = gevent_monkey()
     if monkey is None:
         return threading.Thread(target=body, name=name, daemon=True)
     return SystemThread(name, body, monkey.get_original("_thread", "start_new_thread"))
-
-
-def starter() -> Callable[[str, Callable[[], None]], None]:
-    """Return a function by which any OS thread starts one like the caller's: under gevent, a greenlet of its hub."""
-    if gevent_monkey() is None:
-        return lambda name, body: new_thread(name, body).start()
-    from gevent import get_hub, spawn
-
-    loop = get_hub().loop
-    return lambda _, body: loop.run_callback_threadsafe(spawn, body)
 
 
 class SystemThread:

@@ -20,9 +20,10 @@ import time
 import weakref
 from typing import TYPE_CHECKING
 
-from tenure._forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
+from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
+from tenure._process.greenlets import gevent_monkey
 from tenure.config import check_seconds
-from tenure.engine.greenlets import gevent_monkey, new_thread
+from tenure.engine.greenlets import new_thread
 from tenure.errors import Closed, ForkedProcess, Timeout
 
 if TYPE_CHECKING:

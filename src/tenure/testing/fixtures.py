@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tenure.coordinator.store import Store
+    from tenure.store import Store
     from tenure.testing.cluster import Cluster
 
 __all__ = ["tenure_cluster", "tenure_store"]

@@ -26,7 +26,7 @@ from tenure._host.submissions cimport (
 from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait
 from tenure._raft.types cimport OK
 
-from tenure._forks import this_process
+from tenure._process.forks import this_process
 from tenure.errors import Closed, ForkedProcess, Overloaded
 
 cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:

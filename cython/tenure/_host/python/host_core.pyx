@@ -64,7 +64,7 @@ from tenure._storage.wal cimport (
     RecoveredGroup, wal_forget_recovered, wal_open, wal_recovered, wal_recovered_count, wal_torn_offset,
 )
 
-from tenure._forks import this_process
+from tenure._process.forks import this_process
 from tenure._host.peers.links import decode_peers
 
 logger = logging.getLogger("tenure.host")

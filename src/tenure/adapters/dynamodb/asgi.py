@@ -19,8 +19,8 @@ from tenure.adapters.dynamodb.upkeep import Upkeep
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure.coordinator.adapter_store import Space
-    from tenure.coordinator.store import Store
+    from tenure.adapters.space import Space
+    from tenure.store import Store
 
 __all__ = ["Application"]
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.schema import Table
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["describe_continuous_backups", "update_continuous_backups"]
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.shapes import BatchGetItem, BatchWriteItem, KeysAndAttributes, WriteRequest
     from tenure.adapters.dynamodb.writes import ItemWrite
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["batch_get_item", "batch_write_item", "refuse_duplicates"]
 

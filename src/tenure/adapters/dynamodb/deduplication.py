@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure.adapters.dynamodb.operation import Answer
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["INVOCATIONS", "TOKENS", "Parts", "answered_once", "old_answers", "tokened_once"]
 

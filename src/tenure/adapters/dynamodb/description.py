@@ -11,7 +11,7 @@ from tenure.adapters.dynamodb.schema import few_at_a_time, prefix
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.schema import Index, KeyNames, Table
-    from tenure.coordinator.adapter_store import Reader
+    from tenure.adapters.space import Reader
 
 __all__ = ["arn", "described", "described_as_deleted", "stream_arn"]
 

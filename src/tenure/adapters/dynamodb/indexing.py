@@ -16,7 +16,7 @@ from tenure.adapters.dynamodb.stored_items import PREFIX_BYTES
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
-    from tenure.coordinator.adapter_store import Writer
+    from tenure.adapters.space import Writer
 
 __all__ = ["STEP", "complete", "enter"]
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import DeleteItem, GetItem, PutItem, SingleWrite, UpdateItem
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 

@@ -11,7 +11,7 @@ from tenure.adapters.dynamodb.errors import ApiError
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.signature import Verifier
-    from tenure.coordinator.adapter_store import Space
+    from tenure.adapters.space import Space
 
 __all__ = ["point_reads"]
 

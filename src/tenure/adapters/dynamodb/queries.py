@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Index, Table
     from tenure.adapters.dynamodb.shapes import Query, Reading, Scan
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.adapter_store import Reader
+    from tenure.adapters.space import Reader
 
 __all__ = ["query", "scan"]
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from tenure.adapters.dynamodb.schema import Stream, Table
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Records", "Streams", "drop"]
 

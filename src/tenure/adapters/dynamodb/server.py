@@ -10,7 +10,7 @@ import contextlib
 import threading
 from typing import TYPE_CHECKING, Any, Self
 
-from tenure._forks import this_process
+from tenure._process.forks import this_process
 from tenure.adapters.dynamodb.access_keys import KeyFile
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.http import Clients, Connection
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping
 
-    from tenure.coordinator.adapter_store import Space
-    from tenure.coordinator.store import Store
+    from tenure.adapters.space import Space
+    from tenure.store import Store
 
 __all__ = ["Server", "serve"]
 

@@ -19,11 +19,11 @@ from tenure.adapters.dynamodb import backups, batches, items, queries, shapes, s
 from tenure.adapters.dynamodb.deduplication import Parts, answered_once, tokened_once
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.operation import Circumstances, Read, Write
-from tenure.coordinator.adapter_store import StoreSpace
-from tenure.coordinator.member_store import Store
+from tenure.adapters.space import StoreSpace
+from tenure.store import Store
 
 if TYPE_CHECKING:
-    from tenure.coordinator.adapter_store import Space, Writer
+    from tenure.adapters.space import Space, Writer
 
 __all__ = ["STREAMS", "TARGET", "Reply", "Service", "date", "refusal", "space_of"]
 

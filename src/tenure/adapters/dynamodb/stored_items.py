@@ -10,7 +10,7 @@ from tenure.adapters.dynamodb.schema import NUMBER_BYTES, RECORDS
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.adapter_store import Writer
+    from tenure.adapters.space import Writer
 
 __all__ = ["Changed", "replace"]
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = [
     "check_specification",

@@ -29,7 +29,7 @@ from tenure.adapters.dynamodb.schema import (
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
     from tenure.adapters.dynamodb.operation import Circumstances
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = [
     "create_table",

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import TransactGetItems, TransactWriteItem, TransactWriteItems
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["repeated", "transact_get_items", "transact_write_items"]
 

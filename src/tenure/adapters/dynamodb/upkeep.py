@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure.adapters.dynamodb.schema import Table
-    from tenure.coordinator.adapter_store import Reader, Space, Writer
+    from tenure.adapters.space import Reader, Space, Writer
 
 __all__ = ["Upkeep"]
 

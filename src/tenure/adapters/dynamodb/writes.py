@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.updates import Update
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.dynamodb.values import Item
-    from tenure.coordinator.adapter_store import Reader, Writer
+    from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Check", "Delete", "ItemWrite", "Pending", "Put", "UpdateWithin"]
 

@@ -1,0 +1,1 @@
+"""What a program calls. It knows `Backend`, and no engine, socket or directory."""

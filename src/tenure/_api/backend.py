@@ -1,0 +1,126 @@
+"""`Backend`: one way to reach one group. All calls of a store are written on top of it.
+
+A backend carries requests to the leader. It may also have a replica, which is a copy of the store in this machine's
+memory. `reads.py` decides which of the two answers a read. Keys are bytes here. A timeout is in seconds, a deadline is
+an instant of `now_s`, and None means the backend's own limit. Any thread may call anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING, Any, Protocol
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._api.watchers import Alarm
+    from tenure._store.reading import View
+
+__all__ = ["Backend", "BackendSource", "backend_of"]
+
+
+class Backend(ABC):
+    """A way without a replica writes only the abstract methods.
+
+    Attributes:
+        lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
+        may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
+    """
+
+    lease_source: tuple[Any, Any] = (None, None)
+    may_block_a_loop = False
+
+    @abstractmethod
+    def check(self) -> None:
+        """Raise `Closed` if the store was closed."""
+
+    @abstractmethod
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `Store.close`. It may be called repeatedly."""
+
+    async def close_async(self) -> None:
+        """See `close`."""
+        await asyncio.to_thread(self.close)
+
+    def check_async(self) -> None:
+        """Raise `InvalidArgument` if the calls for asyncio are not available."""
+        return
+
+    @abstractmethod
+    def obstacle(self) -> str:
+        """Return what keeps calls from being answered, as a suffix for an error message. It may wait 0.1 s."""
+
+    # ------------------------------------------------------------------------------------------------------ the leader
+
+    @abstractmethod
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
+        """Return the leader's answer to a write. It is repeated after a lost answer, and takes effect at most once."""
+
+    @abstractmethod
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `send`."""
+
+    @abstractmethod
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """Return the group's reply to a Redis command that only reads. It never raises `OutcomeUnknown`."""
+
+    @abstractmethod
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `query`."""
+
+    # ----------------------------------------------------------------------------------------------------- the replica
+
+    def fence(self, deadline: float | None) -> View | None:
+        """Return the replica once it shows every acknowledged write. None: there is no replica."""
+        return None
+
+    async def fence_async(self, deadline: float | None) -> View | None:
+        """See `fence`."""
+        return None
+
+    def view(self, *, leased: bool = False) -> View | None:
+        """Return the replica without waiting, or None. With `leased`, only if a lease covers this instant.
+
+        It also points `lease_source` at that replica.
+        """
+        return None
+
+    @property
+    def watchers(self) -> Alarm:
+        """The watchers of the replica."""
+        raise NotImplementedError("a backend with a replica must have watchers")
+
+    # ------------------------------------------------------------------------------------------ facts, without a fence
+
+    def count(self) -> int:
+        """Return the number of keys."""
+        view = self.view()
+        return int(self.query([b"DBSIZE"], None)) if view is None else view.count()
+
+    def state_hash(self) -> int:
+        """Return the hash of the member's state."""
+        if (view := self.view()) is None:
+            raise InvalidArgument("this needs a member in this process: `tenure.open`", field="state_hash")
+        return view.state_hash
+
+    def date_ms(self) -> int:
+        """Return the group's date as Unix time."""
+        if (view := self.view()) is not None:
+            return view.date_ms()
+        seconds, microseconds = self.query([b"TIME"], None)
+        return int(seconds) * 1000 + int(microseconds) // 1000
+
+
+class BackendSource(Protocol):
+    """A `Coordinator`. Programs may pass one to the constructors of `KeyValue`, `Transaction` and the locks."""
+
+    def _backend_over(self, machine: Any = None) -> Backend:
+        """Return the backend of its member, whose store is `machine`."""
+
+
+def backend_of(source: Backend | BackendSource, machine: object = None) -> Backend:
+    """Return the backend that a constructor's argument stands for."""
+    return source if isinstance(source, Backend) else source._backend_over(machine)

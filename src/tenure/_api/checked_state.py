@@ -1,0 +1,68 @@
+"""`CheckedState`: one instant of a store, for a backend that has no replica.
+
+Members keep no state for such a reader. Each read names what was read before, and succeeds only if that is unchanged.
+So all reads show one instant, even if different members serve them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.codec import transaction
+from tenure._api.commands import refusal
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+
+__all__ = ["NEWEST_VERSION", "CheckedState"]
+
+# The first element of this command's reply is the store's version.
+NEWEST_VERSION = (b"TENURE.READ", transaction.encode(0, 0, {}, [], {}), b"", b"", b"+", b"0")
+
+
+class CheckedState:
+    """A `HeldState` of database 0 whose reads raise `Conflict` once something that was read has changed."""
+
+    def __init__(self, backend: Backend, timeout_s: float | None) -> None:
+        self._backend = backend
+        self._timeout_s = timeout_s
+        self._keys: dict[bytes, bool] = {}
+        self._ranges: list[tuple[bytes, bytes | None, int]] = []
+        self._version = 0
+
+    @property
+    def version(self) -> int:
+        """The newest version in which all reads so far are known to hold."""
+        return self._version or int(self._ask(b"", None, b"+", 0)[0])
+
+    def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
+        footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
+        words = [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
+        reply: list[Any] = self._backend.query(words, self._timeout_s)
+        self._version = reply[-3 if most else 0]
+        return reply
+
+    def get(self, key: bytes, database: int = 0) -> bytes | None:
+        """See `HeldState`."""
+        found = self._ask(key, key + b"\0", b"+", 1)[:-3]
+        self._keys[key] = bool(found)
+        if found and found[1] is None:
+            raise refusal("WRONGTYPE")
+        return found[1] if found else None
+
+    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """See `HeldState`."""
+        return 0 if end == b"" else int(self._ask(first, end, b"+", 0)[1])
+
+    def page(
+        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        """See `HeldState`."""
+        if end == b"":
+            return [], None
+        *found, _, passed, more = self._ask(first, end, b"-" if backwards else b"+", most)
+        if more is not None and backwards:
+            more += b"\0"
+        seen = (first if more is None else more, end) if backwards else (first, end if more is None else more)
+        self._ranges.append((*seen, passed))
+        return [pair for pair in zip(found[::2], found[1::2], strict=True) if pair[1] is not None], more

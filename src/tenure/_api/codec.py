@@ -1,0 +1,44 @@
+"""The encodings of requests and answers: compiled where the compiled core is installed, else those of `portable`.
+
+Code that `tenure.connect` runs imports compiled modules only through this one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._installation import has_compiled_core
+
+if TYPE_CHECKING or has_compiled_core():
+    from tenure._redis.codec import ReplyError, decode, encode
+    from tenure._store import deduplication, locks, transaction
+    from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
+    from tenure._store.lease_reads import LeaseReads
+    from tenure._store.limit_shortcut import LimitShortcut
+    from tenure._store.reading import UNDECIDED
+else:
+    from tenure._api.codec_python import (
+        UNDECIDED,
+        LeaseReads,
+        LimitShortcut,
+        ReplyError,
+        decode,
+        deduplication,
+        encode,
+        locks,
+        pin,
+        transaction,
+    )
+
+__all__ = [
+    "UNDECIDED",
+    "LeaseReads",
+    "LimitShortcut",
+    "ReplyError",
+    "decode",
+    "deduplication",
+    "encode",
+    "locks",
+    "pin",
+    "transaction",
+]

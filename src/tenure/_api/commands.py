@@ -1,0 +1,286 @@
+"""Builds the Redis request for each call of `KeyValue`, and interprets the answer.
+
+Arguments are checked here, before anything is sent. Every call of one kind writes the same request, from a
+thread, an event loop, or a client without a member. No state; any thread.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from numbers import Real
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from tenure._api.codec import ReplyError, decode, encode, transaction
+from tenure._process.clock import now_s
+from tenure.config import check_seconds
+from tenure.errors import Compacted, Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+Key: TypeAlias = "bytes | str"
+Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
+
+INT64_MAX = (1 << 63) - 1
+REQUIRED: Any = object()  # the default of `pop` when the caller gives none
+
+
+def number(value: int) -> bytes:
+    """Encode an integer as a command argument."""
+    return b"%d" % value
+
+
+def ttl_arguments(ex: float | None, px: int | None) -> tuple[bytes, ...]:
+    """Return the arguments that set a TTL, or none for no TTL."""
+    return () if ex is None and px is None else (b"PX", number(ttl_ms(ex, px)))
+
+
+def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # noqa: A001 - as Redis calls it
+    """Build the request that sets a key."""
+    return encode((b"SET", key_bytes(key), value_bytes(value), *ttl_arguments(ex, px)))
+
+
+def set_many(pairs: Pairs) -> bytes:
+    """Build the request that sets several keys atomically."""
+    words = [b"MSET"]
+    for key, value in pairs.items():
+        words += (key_bytes(key), value_bytes(value))
+    return encode(words)
+
+
+def set_if_absent(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:
+    """Build the request that sets a key only if it does not exist."""
+    return encode((b"SET", key_bytes(key), value_bytes(value), b"NX", *ttl_arguments(ex, px)))
+
+
+def compare_and_set(key: Key, expected: bytes | None, value: bytes, ex: float | None, px: int | None) -> bytes:
+    """Build the request that sets a key only if its value is `expected`; None: only if it does not exist."""
+    if expected is None:
+        return set_if_absent(key, value, ex, px)
+    return encode((b"SET", key_bytes(key), value_bytes(value), b"IFEQ", value_bytes(expected), *ttl_arguments(ex, px)))
+
+
+def delete(keys: tuple[Key, ...]) -> bytes:
+    """Build the request that deletes keys."""
+    return encode((b"DEL", *several(keys)))
+
+
+def increment(key: Key, delta: int) -> bytes:
+    """Add to a number."""
+    return encode((b"INCRBY", key_bytes(key), number(checked_delta(delta))))
+
+
+def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
+    """Add to several numbers. Each comes as its key, the amount, and the TTL in milliseconds if it has none yet."""
+    words = [b"TENURE.COUNT"]
+    for key, delta, first_ttl_ms in counters:
+        words += (key, b"%d" % delta, b"%d" % first_ttl_ms)
+    return encode(words)
+
+
+def increment_with_ttl(key: Key, delta: int, ex: float) -> bytes:
+    """Add to a number, and set its TTL if it has none yet. The answer is that of `count`."""
+    return count([(key_bytes(key), checked_delta(delta), ttl_ms(ex, None))])
+
+
+def pop(key: Key) -> bytes:
+    """Delete a key and return its value."""
+    return encode((b"GETDEL", key_bytes(key)))
+
+
+def append(key: Key, value: bytes) -> bytes:
+    """Add to the end of a value."""
+    return encode((b"APPEND", key_bytes(key), value_bytes(value)))
+
+
+def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt: bool, lt: bool) -> bytes:
+    """Build the request that sets a key's TTL."""
+    if (nx and (xx or gt or lt)) or (gt and lt):
+        raise InvalidArgument(
+            "nx cannot be combined with xx, gt or lt, and gt cannot be combined with lt", field="nx" if nx else "gt"
+        )
+    conditions = [word for word, wanted in ((b"NX", nx), (b"XX", xx), (b"GT", gt), (b"LT", lt)) if wanted]
+    return encode((b"PEXPIRE", key_bytes(key), number(ttl_ms(ex, px)), *conditions))
+
+
+def persist(key: Key) -> bytes:
+    """Build the request that removes a key's TTL."""
+    return encode((b"PERSIST", key_bytes(key)))
+
+
+def remove_expired(database: int) -> bytes:
+    """Build an empty transaction with a range: the leader removes all expired keys before it checks a range."""
+    return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
+
+
+# ------------------------------------------------------------------------------------------------------------- answers
+
+
+def outcome(answer: bytes) -> Any:
+    """Decode the store's answer to a request.
+
+    Raises:
+        InvalidArgument: the store refused it; nothing was changed.
+        StoreFull: the store is full; nothing was changed.
+    """
+    if not answer:
+        return None
+    try:
+        return decode(answer)
+    except ReplyError as error:
+        raise refusal(str(error)) from error
+
+
+def counted(answer: Any) -> tuple[int, int]:
+    """One element of the answer to `count`: the sum, and the milliseconds until the key expires."""
+    if isinstance(answer, ReplyError):
+        raise refusal(str(answer))
+    return answer[0], answer[1]
+
+
+def or_default(key: Key, value: bytes | None, default: Any) -> Any:
+    """What `pop` returns for the value that it found."""
+    if value is None and default is REQUIRED:
+        raise KeyError(key)
+    return default if value is None else value
+
+
+def refusal(reply: str) -> TenureError:
+    """Convert an error reply to an exception."""
+    if reply.startswith("CHANGED"):
+        return Conflict("something that was read has changed meanwhile")
+    if reply.startswith("COMPACTED"):
+        return Compacted("the changes after this position are no longer kept: start again with a snapshot")
+    if reply.startswith("OOM"):
+        return StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
+    if "was executed" in reply:
+        return OutcomeUnknown("the command was executed, but there was no memory for its reply")
+    sizes = SIZES.search(reply)
+    if sizes is not None:
+        size_bytes, limit_bytes = map(int, sizes.groups())
+        return TooLarge(
+            f"the value would have {size_bytes} bytes, but the limit is {limit_bytes}",
+            size_bytes=size_bytes,
+            limit_bytes=limit_bytes,
+        )
+    for beginning, name, message in REFUSALS:
+        if reply.startswith(beginning):
+            return InvalidArgument(message, reason=name)
+    return InvalidArgument(f"the store refused the command: {reply}", reason=reply.partition(" ")[0].lower())
+
+
+OLDER_MEMBER = "a member runs an older release that does not know this call: upgrade all members first"
+REFUSALS = (
+    ("ERR unknown command 'TENURE.", "older_member", OLDER_MEMBER),
+    ("ERR not a request that clients may make", "older_member", OLDER_MEMBER),
+    ("WRONGTYPE", "wrong_type", "the value is a collection, made by a Redis client"),
+    ("ERR value is not an integer", "not_an_integer", "the value is not a number of 64 bits"),
+    ("ERR increment or decrement would overflow", "overflow", "the sum does not fit into 64 bits"),
+    ("ERR string exceeds", "too_large", "the value would be too large"),
+)
+
+SIZES = re.compile(r"^ERR string exceeds .*: (\d+) bytes, where (\d+) are allowed")
+
+
+# ----------------------------------------------------------------------------------------------------- keys and values
+
+
+def key_bytes(key: Key) -> bytes:
+    """Convert a key to bytes. Text becomes UTF-8, as in Redis clients, so that both see the same key."""
+    if isinstance(key, str):
+        try:
+            return key.encode()
+        except UnicodeEncodeError as error:
+            raise InvalidArgument(f"key: {key!r} cannot be encoded as UTF-8: {error.reason}", field="key") from None
+    return as_bytes("key", key, "a key is bytes or text")
+
+
+def several(keys: Iterable[Key]) -> list[bytes]:
+    """Convert keys to bytes. A single key is refused, so that it is not mistaken for a list of characters."""
+    if isinstance(keys, str | bytes):
+        raise InvalidArgument(f"keys: expected several keys in a list: [{keys!r}]", field="keys")
+    return [key_bytes(key) for key in keys]
+
+
+def value_bytes(value: object) -> bytes:
+    """Convert a value to bytes. Text is refused, because reads return bytes, which would not equal it."""
+    if isinstance(value, str):
+        raise InvalidArgument(
+            "value: a value is bytes: write text.encode(), and .decode() what you read", field="value"
+        )
+    return as_bytes("value", value, "a value is bytes: str(number).encode(), json.dumps(thing).encode()")
+
+
+def as_bytes(field: str, given: object, wanted: str) -> bytes:
+    """Convert bytes or any other buffer to bytes."""
+    if isinstance(given, bytes):
+        return given
+    if isinstance(given, bytearray | memoryview):
+        return bytes(given)
+    raise InvalidArgument(f"{field}: {wanted}, not {type(given).__name__}", field=field)
+
+
+# --------------------------------------------------------------------------------------------------- timeouts and TTLs
+
+
+def max_age_s(max_age: object) -> float:
+    """Check the `max_age` of a read."""
+    if isinstance(max_age, bool) or not isinstance(max_age, Real) or not float(max_age) >= 0:
+        raise InvalidArgument(f"max_age: must be a number of seconds, 0 or more, not {max_age!r}", field="max_age")
+    return float(max_age)
+
+
+def deadline_of(timeout: float | None) -> float | None:
+    """The instant at which a time limit ends."""
+    if timeout is None:
+        return None
+    check_seconds("timeout", timeout)
+    return now_s() + timeout
+
+
+def left_of(deadline: float | None) -> float | None:
+    """The time left until `deadline`, as a timeout."""
+    return None if deadline is None else deadline - now_s()
+
+
+def duration_ms(field: str, given: float) -> int:
+    """A positive number of seconds, in milliseconds."""
+    check_seconds(field, given)
+    if not 0 < given * 1000 < INT64_MAX // 2:
+        raise InvalidArgument(f"{field}: expected more than 0 seconds and less than 2**62 ms, not {given}", field=field)
+    return math.ceil(given * 1000)
+
+
+def ttl_ms(ex: float | None, px: int | None) -> int:
+    """A TTL of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
+    if (ex is None) == (px is None):
+        raise InvalidArgument("give a TTL either in seconds (ex) or in milliseconds (px)", field="ex")
+    if ex is not None:
+        return duration_ms("ex", ex)
+    if isinstance(px, bool) or not isinstance(px, int) or not 0 < px < INT64_MAX // 2:
+        raise InvalidArgument(f"px: expected whole milliseconds, above 0 and below 2**62, not {px!r}", field="px")
+    return px
+
+
+def seconds(left_ms: int | None) -> float | None:
+    """Convert the store's remaining TTL to seconds."""
+    if left_ms is None:
+        return None
+    return left_ms / 1000 if left_ms >= 0 else math.inf
+
+
+def checked_delta(delta: int) -> int:
+    """Validate an increment."""
+    if not isinstance(delta, int):
+        raise InvalidArgument(f"delta: {delta!r} is not a whole number", field="delta")
+    if not -INT64_MAX - 1 <= delta <= INT64_MAX:
+        raise InvalidArgument(f"{delta} does not fit into 64 bits", field="delta")
+    return delta
+
+
+def whole(answer: Any) -> int:
+    """Check that an answer is an integer, and return it."""
+    if not isinstance(answer, int):
+        raise TypeError(f"the store answered {answer!r} instead of a number")
+    return answer

@@ -1,0 +1,592 @@
+"""`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
+
+A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
+this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A write
+is a request that the leader evaluates, including any condition on the key. So two callers never race between a check
+and a write. Any thread may call anything; `aio` is the same for asyncio.
+
+A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
+clocks do. Around the moment of expiry, a read asks the leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+
+from tenure._api import commands, reads, watching
+from tenure._api.backend import backend_of
+from tenure._api.codec import UNDECIDED, LeaseReads
+from tenure._api.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, whole
+from tenure._api.json_values import AsyncJsonValues, JsonValues
+from tenure._api.locks import AsyncLock, Lock
+from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
+from tenure._api.snapshots import Snapshot, span
+from tenure._api.transactions import Transactions
+from tenure._api.views import Instant
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+
+    from tenure._api.backend import Backend, BackendSource
+    from tenure._api.changes import Change, Place
+    from tenure._api.commands import Key, Pairs
+    from tenure._api.transactions import Transaction
+    from tenure._store.machine import KeyValueMachine
+
+__all__ = ["AsyncKeyValue", "KeyValue"]
+
+T = TypeVar("T")
+
+ROLE = b"\0role:"  # keeps roles separate from the names of locks
+NOT_PICKLED = (
+    "a store cannot be pickled: write `tenure.connect(...)` where the other process needs it, with the addresses "
+    "at which Redis clients reach the members"
+)
+BREATH = 1000  # a listing yields to other tasks after this many keys
+
+
+class KeyValue(LeaseReads, ServiceCalls):
+    """Keys and values of one group. Made by `Coordinator.kv`.
+
+    Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
+    and returns once it has applied them. If an answer is lost, the write is retried and takes effect only once. It
+    raises `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may
+    have taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
+
+    A read with `max_age` may miss what was written through other members in the last `max_age` seconds. In return,
+    followers answer it from their own memory.
+
+    A key is bytes, or text, which is stored as UTF-8. A value is bytes. `kv[key]`, `kv[key] = value`, `del kv[key]` and
+    `key in kv` work as with a dictionary, within the engine's own time limit.
+
+    Attributes:
+        transactions: creates transactions, for adapters.
+    """
+
+    transactions: Transactions
+    _aio: AsyncKeyValue | None = None
+
+    def __init__(self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None) -> None:
+        backend = backend_of(coordinator, machine)
+        super().__init__(*backend.lease_source)
+        self._backend = backend
+        self.transactions = Transactions(backend)
+
+    # ------------------------------------------------------------------------------------------------------- reads
+
+    def _recent(self, max_age: float | None) -> Snapshot | None:
+        """A snapshot of this machine's memory, if that is known to be recent enough."""
+        recent = reads.recent_state(self._backend, max_age)
+        return None if recent is None else Snapshot(Instant(recent[0]), recent[1])
+
+    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+        """The general path of `get`, for reads that the lease does not cover."""
+        if recent := self._recent(max_age):
+            return recent.get(key)
+        value: bytes | None = reads.read(self._backend, reads.VALUE, [key_bytes(key)], timeout)
+        return value
+
+    def get_many(
+        self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
+    ) -> list[bytes | None]:
+        """The values of `keys`, all of the same instant."""
+        now = self._get_many_now(keys, timeout, max_age)
+        if now is not UNDECIDED:
+            return now
+        if recent := self._recent(max_age):
+            return [recent.get(key) for key in several(keys)]
+        wanted = several(keys)
+        self._backend.check()
+        return list(reads.read(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
+
+    def exists(self, key: Key, *, timeout: float | None = None) -> bool:
+        """Whether `key` has a value."""
+        return self.ttl(key, timeout=timeout) is not None
+
+    def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:
+        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        left_ms = self._left_ms_now(key, timeout)
+        if left_ms is not UNDECIDED:
+            return seconds(left_ms)
+        return seconds(reads.read(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
+
+    def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:
+        """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
+        return self._recent(max_age) or Snapshot(Instant(reads.newest_state(self._backend, timeout)))
+
+    def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
+        """The keys of `items(prefix)`."""
+        return (key for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
+
+    def items(
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: float | None = None,
+        timeout: float | None = None,
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Keys and values of one instant; see `Snapshot` and `Snapshot.items`."""
+        then = self.snapshot(max_age=max_age, timeout=timeout)
+        return then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
+
+    # ------------------------------------------------------------------------------------------------------ writes
+
+    def set(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds; without either it never expires."""
+        self._run(commands.set(key, value, ex, px), timeout)
+
+    def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:
+        """Set the values of several keys at once: no reader sees some without the others."""
+        if pairs:
+            self._run(commands.set_many(pairs), timeout)
+
+    def set_if_absent(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,
+    ) -> bool:
+        """Set the value of `key` if it does not exist. Returns whether it was set."""
+        return bool(self._run(commands.set_if_absent(key, value, ex, px), timeout))
+
+    def delete(self, *keys: Key, timeout: float | None = None) -> int:
+        """Delete the keys. Returns how many existed."""
+        return whole(self._run(commands.delete(keys), timeout)) if keys else 0
+
+    @overload
+    def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...
+    @overload
+    def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:
+        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        return or_default(key, self._run(commands.pop(key), timeout), default)
+
+    def increment(self, key: Key, delta: int = 1, *, ex: float | None = None, timeout: float | None = None) -> int:
+        """Add `delta` to the number at `key`; a missing key counts as 0. Returns the sum.
+
+        With `ex`, the same write gives the key a TTL of that many seconds, unless it has one already.
+
+        Raises:
+            InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
+        """
+        if ex is not None:
+            return commands.counted(self._run(commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
+        return whole(self._run(commands.increment(key, delta), timeout))
+
+    def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
+        """Append bytes to the value. Returns its new length."""
+        return whole(self._run(commands.append(key, value), timeout))
+
+    def compare_and_set(
+        self,
+        key: Key,
+        expected: bytes | None,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,
+    ) -> bool:
+        """Set the value of `key` if it is `expected` now; None: if it does not exist. Returns whether it was set."""
+        return bool(self._run(commands.compare_and_set(key, expected, value, ex, px), timeout))
+
+    def expire(
+        self,
+        key: Key,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: float | None = None,
+    ) -> bool:
+        """Set the TTL of `key`, counted from now. Returns whether it was set, which needs an existing key.
+
+        With `nx`, only if the key has no TTL; with `xx`, only if it has one. With `gt`, only if the key then expires
+        later than before; with `lt`, only if earlier. A key without a TTL counts as expiring last.
+        """
+        command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
+        return bool(self._run(command, timeout))
+
+    def persist(self, key: Key, *, timeout: float | None = None) -> bool:
+        """Remove the TTL of `key`. Returns whether it had one."""
+        return bool(self._run(commands.persist(key), timeout))
+
+    def _run(self, command: bytes, timeout: float | None) -> Any:
+        return outcome(self._backend.send(command, timeout))
+
+    # ------------------------------------------------------------------------------------------------ transactions
+
+    def transaction(self, *, timeout: float | None = None) -> Transaction:
+        """Begin a transaction, for `with` or `async with`. Its writes take effect together, at the end of the block.
+
+        Raises:
+            Conflict: at the end: another client has changed what was read, and nothing was written. `run` tries again.
+            OutcomeUnknown: at the end: the transaction may have taken effect.
+        """
+        return self.transactions.begin(timeout)
+
+    def run(self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+        """Run `function` as a transaction. Returns its result.
+
+        After a conflict, `function` is called again. So it must have no effects except its result and its writes. If it
+        raises an exception, nothing is written.
+
+        Args:
+            function: it receives the `Transaction`.
+            timeout: seconds for all attempts; None: any number of attempts, each with the engine's own limit.
+        """
+        return self.transactions.run(function, timeout)
+
+    # --------------------------------------------------------------------------------------------- watching, locks
+
+    def watch(self, prefix: Key = b"", *, after: Place | None = None) -> Iterator[Change]:
+        """Return every change of the keys that begin with `prefix`, once and in order, and wait for the next one.
+
+        Several appends to a key, or renames of it, may be reported as one change. Collections are not reported.
+
+        Args:
+            prefix: the beginning of the keys.
+            after: where to begin: the `version` of a snapshot or the `place` of a change, of any member and also from
+                before a restart. None: now.
+
+        Raises:
+            Compacted: the changes since then are no longer kept, the store was flushed, or `after` is beyond the
+                store's version, as after a restore: begin with a snapshot.
+            Closed: the member was closed.
+        """
+        return watching.watch(self._backend, *span(prefix, None, None), after)
+
+    def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
+        """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
+
+        Args:
+            name: the name of the lock, which is not a key.
+            ttl: seconds until the lock expires if its holder disappears.
+            timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
+
+        Raises:
+            Timeout: when the block is entered: another client has the lock.
+        """
+        return Lock(self._backend, key_bytes(name), ttl, timeout)
+
+    def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
+        """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
+        return Lock(self._backend, ROLE + key_bytes(role), ttl, timeout)
+
+    # ---------------------------------------------------------------------------------------------- as a dictionary
+
+    def __getitem__(self, key: Key) -> bytes:
+        value = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    def __setitem__(self, key: Key, value: bytes) -> None:
+        self.set(key, value)
+
+    def __delitem__(self, key: Key) -> None:
+        if not self.delete(key):
+            raise KeyError(key)
+
+    def __contains__(self, key: Key) -> bool:
+        return self.exists(key)
+
+    __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
+
+    # ------------------------------------------------------------------------------------------------------- facts
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Raises `TypeError`: a store belongs to one process."""
+        raise TypeError(NOT_PICKLED)
+
+    def __bool__(self) -> bool:
+        """A store is true even when it is empty."""
+        return True
+
+    def __len__(self) -> int:
+        """Return this member's number of keys, without a fence. Expired keys count until they are removed."""
+        return self._backend.count()
+
+    @property
+    def state_hash(self) -> int:
+        """Equal on all members that have applied the same entries; this member's, without a fence."""
+        return self._backend.state_hash()
+
+    @property
+    def json(self) -> JsonValues:
+        """The same keys with JSON values: `kv.json["limits"] = {"daily": 100}`."""
+        return JsonValues(self)
+
+    @property
+    def aio(self) -> AsyncKeyValue:
+        """The same calls for asyncio; over an engine that has `aio` itself."""
+        if self._aio is not None:
+            return self._aio
+        self._backend.check_async()
+        aio = AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
+        if self._background is not None:  # without services, the cycle would keep a forgotten store open
+            self._aio = aio
+        return aio
+
+
+class AsyncKeyValue(AsyncServiceCalls):
+    """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
+
+    transactions: Transactions
+
+    def __init__(
+        self, coordinator: BackendSource, engine: object, machine: KeyValueMachine, store: KeyValue
+    ) -> None:
+        """Only `store` is used. The other arguments remain for programs that pass them."""
+        self._bind(store)
+
+    def _bind(self, store: KeyValue) -> Self:
+        self._store: KeyValue = store
+        self._backend = store._backend
+        self.transactions = store.transactions
+        return self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Raises `TypeError`, like `KeyValue`."""
+        raise TypeError(NOT_PICKLED)
+
+    # ------------------------------------------------------------------------------------------------------- reads
+
+    @overload
+    async def get(
+        self,
+        key: Key,
+        default: None = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bytes | None: ...
+    @overload
+    async def get(
+        self,
+        key: Key,
+        default: T,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bytes | T: ...
+    async def get(
+        self,
+        key: Key,
+        default: object = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> object:
+        """As `KeyValue.get`."""
+        value = self._store._get_now(key, timeout, max_age)
+        if value is UNDECIDED:
+            recent = self._store._recent(max_age)
+            value = (
+                recent.get(key)
+                if recent
+                else await reads.read_async(self._backend, reads.VALUE, [key_bytes(key)], timeout)
+            )
+        return default if value is None else value
+
+    async def get_many(
+        self,
+        keys: Iterable[Key],
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> list[bytes | None]:
+        """As `KeyValue.get_many`."""
+        now = self._store._get_many_now(keys, timeout, max_age)
+        if now is not UNDECIDED:
+            return now
+        if recent := self._store._recent(max_age):
+            return [recent.get(key) for key in several(keys)]
+        wanted = several(keys)
+        self._backend.check()
+        return list(await reads.read_async(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
+
+    async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
+        """As `KeyValue.exists`."""
+        return await self.ttl(key, timeout=timeout) is not None
+
+    async def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:  # noqa: ASYNC109
+        """As `KeyValue.ttl`."""
+        left_ms = self._store._left_ms_now(key, timeout)
+        if left_ms is not UNDECIDED:
+            return seconds(left_ms)
+        return seconds(await reads.read_async(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
+
+    async def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
+        """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
+        return self._store._recent(max_age) or Snapshot(Instant(await reads.newest_state_async(self._backend, timeout)))
+
+    def keys(
+        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+    ) -> AsyncIterator[bytes]:
+        """As `KeyValue.keys`, for `async for`."""
+        return (key async for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
+
+    async def items(
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> AsyncIterator[tuple[bytes, bytes]]:
+        """As `KeyValue.items`, for `async for`. It shows the state at the first step, and lets other tasks run."""
+        then = await self.snapshot(max_age=max_age, timeout=timeout)
+        for number, pair in enumerate(then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit), 1):
+            yield pair
+            if number % BREATH == 0:
+                await asyncio.sleep(0)
+
+    # ------------------------------------------------------------------------------------------------------ writes
+
+    async def set(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> None:
+        """As `KeyValue.set`."""
+        await self._run(commands.set(key, value, ex, px), timeout)
+
+    async def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """As `KeyValue.set_many`."""
+        if pairs:
+            await self._run(commands.set_many(pairs), timeout)
+
+    async def set_if_absent(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bool:
+        """As `KeyValue.set_if_absent`."""
+        return bool(await self._run(commands.set_if_absent(key, value, ex, px), timeout))
+
+    async def delete(self, *keys: Key, timeout: float | None = None) -> int:  # noqa: ASYNC109
+        """As `KeyValue.delete`."""
+        return whole(await self._run(commands.delete(keys), timeout)) if keys else 0
+
+    @overload
+    async def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...  # noqa: ASYNC109
+    @overload
+    async def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
+    async def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
+        """As `KeyValue.pop`."""
+        return or_default(key, await self._run(commands.pop(key), timeout), default)
+
+    async def increment(
+        self,
+        key: Key,
+        delta: int = 1,
+        *,
+        ex: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> int:
+        """As `KeyValue.increment`."""
+        if ex is not None:
+            return commands.counted((await self._run(commands.increment_with_ttl(key, delta, ex), timeout))[0])[0]
+        return whole(await self._run(commands.increment(key, delta), timeout))
+
+    async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+        """As `KeyValue.append`."""
+        return whole(await self._run(commands.append(key, value), timeout))
+
+    async def compare_and_set(
+        self,
+        key: Key,
+        expected: bytes | None,
+        value: bytes,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bool:
+        """As `KeyValue.compare_and_set`."""
+        return bool(await self._run(commands.compare_and_set(key, expected, value, ex, px), timeout))
+
+    async def expire(
+        self,
+        key: Key,
+        *,
+        ex: float | None = None,
+        px: int | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> bool:
+        """As `KeyValue.expire`."""
+        command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
+        return bool(await self._run(command, timeout))
+
+    async def persist(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
+        """As `KeyValue.persist`."""
+        return bool(await self._run(commands.persist(key), timeout))
+
+    def transaction(self, *, timeout: float | None = None) -> Transaction:
+        """As `KeyValue.transaction`, for `async with`."""
+        return self.transactions.begin(timeout)
+
+    async def run(
+        self,
+        function: Callable[[Transaction], T | Awaitable[T]],
+        *,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> T:
+        """As `KeyValue.run`; `function` may be a coroutine function."""
+        return await self.transactions.run_async(function, timeout)
+
+    async def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
+        """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
+        async for change in watching.watch_async(self._backend, *span(prefix, None, None), after):
+            yield change
+
+    def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
+        """As `KeyValue.lock`, for `async with`."""
+        return AsyncLock(self._backend, key_bytes(name), ttl, timeout)
+
+    def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
+        """As `KeyValue.elected`, for `async with`."""
+        return AsyncLock(self._backend, ROLE + key_bytes(role), ttl, timeout)
+
+    @property
+    def json(self) -> AsyncJsonValues:
+        """As `KeyValue.json`."""
+        return AsyncJsonValues(self)
+
+    async def _run(self, command: bytes, timeout_s: float | None) -> Any:
+        return outcome(await self._backend.send_async(command, timeout_s))

@@ -1,0 +1,150 @@
+"""Every read that the compiled `LeaseReads` does not answer, over any backend.
+
+A read takes a fence and then looks at the replica. Without a replica, it sends a Redis command to the group.
+
+A key may have expired by this machine's clock while the replica still has it. The read then makes the leader look at
+that key, takes a second fence, and believes the replica. So no member can show a key that a read has found expired.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from tenure._api import commands
+from tenure._api.checked_state import NEWEST_VERSION, CheckedState
+from tenure._api.codec import UNDECIDED, LeaseReads, pin
+from tenure._api.commands import deadline_of, left_of
+from tenure.errors import InvalidArgument, OutcomeUnknown, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from tenure._api.backend import Backend
+    from tenure._api.views import HeldState
+    from tenure._store.reading import View
+
+__all__ = [
+    "TTL_MS",
+    "USE_RUN",
+    "VALUE",
+    "VALUES",
+    "Read",
+    "as_a_read",
+    "newest_state",
+    "newest_state_async",
+    "read",
+    "read_async",
+    "recent_state",
+    "state_now",
+]
+
+NO_KEY = -2  # a reply of PTTL
+USE_RUN = "reads over a connection would block the event loop: use `run`, whose function has a thread"
+
+
+class Read(NamedTuple):
+    """A kind of read of named keys.
+
+    Attributes:
+        look: answers from a replica. Unless its last argument is true, it returns `UNDECIDED` for an expiry in doubt.
+        command: the Redis command that answers without a replica. Its arguments are the keys.
+        interpret: turns that command's reply into what `look` returns.
+    """
+
+    look: Callable[[View, list[bytes], bool], Any]
+    command: bytes
+    interpret: Callable[[Any], Any] = lambda reply: reply
+
+
+VALUE = Read(lambda view, keys, confirmed: view.get(keys[0], confirmed), b"GET")
+VALUES = Read(lambda view, keys, confirmed: view.get_many(keys, confirmed), b"MGET", list)
+TTL_MS = Read(
+    lambda view, keys, confirmed: view.ttl_ms(keys[0], confirmed), b"PTTL", lambda ms: None if ms == NO_KEY else ms
+)
+
+
+def read(backend: Backend, kind: Read, keys: list[bytes], timeout_s: float | None) -> Any:
+    """Return what one key or more hold at one instant."""
+    view = backend.fence(deadline := deadline_of(timeout_s))
+    if view is not None:
+        if (found := kind.look(view, keys, False)) is not UNDECIDED:
+            return found
+        backend.query([b"EXISTS", *keys], left_of(deadline))
+        if (view := backend.fence(deadline)) is not None:
+            return kind.look(view, keys, True)
+    return kind.interpret(backend.query([kind.command, *keys], left_of(deadline)))
+
+
+async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout_s: float | None) -> Any:
+    """See `read`."""
+    view = await backend.fence_async(deadline := deadline_of(timeout_s))
+    if view is not None:
+        if (found := kind.look(view, keys, False)) is not UNDECIDED:
+            return found
+        await backend.query_async([b"EXISTS", *keys], left_of(deadline))
+        if (view := await backend.fence_async(deadline)) is not None:
+            return kind.look(view, keys, True)
+    return kind.interpret(await backend.query_async([kind.command, *keys], left_of(deadline)))
+
+
+# --------------------------------------------------------------------------------------------------------- whole states
+
+
+def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -> HeldState:
+    """Return a state that shows every acknowledged write and no expired key."""
+    view = backend.fence(deadline := deadline_of(timeout_s))
+    if view is not None:
+        if (state := pin(view)).is_settled(database):
+            return state
+        with as_a_read():
+            backend.send(commands.remove_expired(database), left_of(deadline))
+        if (view := backend.fence(deadline)) is not None:
+            return pin(view)
+    backend.check()
+    return CheckedState(backend, timeout_s)
+
+
+async def newest_state_async(backend: Backend, timeout_s: float | None, database: int = 0) -> HeldState:
+    """See `newest_state`."""
+    view = await backend.fence_async(deadline := deadline_of(timeout_s))
+    if view is not None:
+        if (state := pin(view)).is_settled(database):
+            return state
+        with as_a_read():
+            await backend.send_async(commands.remove_expired(database), left_of(deadline))
+        if (view := await backend.fence_async(deadline)) is not None:
+            return pin(view)
+    if not backend.may_block_a_loop:
+        raise InvalidArgument(USE_RUN, field="snapshot")
+    await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
+    return CheckedState(backend, timeout_s)
+
+
+def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> HeldState | None:
+    """Return the newest state, or the replica's present one if not `fenced`. Return None instead of waiting."""
+    backend.check()
+    if (view := backend.view(leased=fenced)) is None:
+        return None
+    state = pin(view)
+    return state if not fenced or state.is_settled(database) else None
+
+
+def recent_state(backend: Backend, max_age: float | None) -> tuple[HeldState, float] | None:
+    """Return the replica's state and its age, if that is known to be below `max_age`."""
+    if max_age is None:
+        return None
+    limit_s = commands.max_age_s(max_age)
+    if backend.view() is None:
+        return None
+    found = LeaseReads(*backend.lease_source)._hold_now(limit_s)
+    return None if found is UNDECIDED else found
+
+
+@contextmanager
+def as_a_read() -> Iterator[None]:
+    """Wrap a request that at most removes expired keys. Its caller only reads, so it has no outcome to worry about."""
+    try:
+        yield
+    except OutcomeUnknown as unknown:
+        raise Timeout("the leader did not decide in time whether a key has expired") from unknown

@@ -1,0 +1,101 @@
+"""`Session`: numbers writes, so that one that is resent after a lost answer is executed only once.
+
+The leader keeps what it answered to a numbered request that changed something, and a retry gets the same answer. Each
+request also carries the lowest number that the session still waits for, and the leader drops earlier answers. The last
+answers are dropped by the session's last word, or some minutes after its end.
+"""
+
+from __future__ import annotations
+
+import math
+import secrets
+import threading
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._api.codec import deduplication
+from tenure._process.clock import now_s
+from tenure.errors import OutcomeUnknown
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+
+__all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
+
+T = TypeVar("T")
+
+NUMBERED = b"\x03"  # the language of numbered requests
+SMALL_ANSWER_BYTES = 64  # the group keeps such an answer in any case
+REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
+UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
+
+
+class Session:
+    """The requests of one process, or of a part of it. Any thread, and a signal handler that interrupts a call."""
+
+    def __init__(self) -> None:
+        self._id = secrets.randbits(64)
+        self._lock = threading.RLock()
+        self._last = 0
+        self._oldest = 1  # no earlier number is open
+        self._open: dict[int, float] = {}  # until when each request may arrive at a member
+
+    def is_idle(self) -> bool:
+        """Whether no caller waits for an answer."""
+        return math.inf not in list(self._open.values())
+
+    def last_word(self) -> bytes:
+        """The request that drops this session's stored answers. Anybody may send it once the session has ended."""
+        return NUMBERED + self._id.to_bytes(8, "little")
+
+    def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
+        """Give a request its number and pass it to `send`, which may send it any number of times.
+
+        A context manager would serve both this and asyncio, but it makes each write several microseconds slower.
+        """
+        ticket: list[int] = []
+        is_over = False
+        try:
+            result = send(self._begin(request, ticket))
+            is_over = True
+            return result
+        except Exception as error:
+            is_over = not isinstance(error, OutcomeUnknown)
+            raise
+        finally:
+            for number in ticket:
+                if is_over:
+                    self._open.pop(number, None)
+                else:
+                    self._open[number] = now_s() + UNDER_WAY_S
+
+    async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
+        """See `once`."""
+        ticket: list[int] = []
+        is_over = False
+        try:
+            result = await send(self._begin(request, ticket))
+            is_over = True
+            return result
+        except Exception as error:
+            is_over = not isinstance(error, OutcomeUnknown)
+            raise
+        finally:
+            for number in ticket:
+                if is_over:
+                    self._open.pop(number, None)
+                else:
+                    self._open[number] = now_s() + UNDER_WAY_S
+
+    def _begin(self, request: bytes, ticket: list[int]) -> bytes:
+        """Return the numbered request. The number goes into `ticket`, so that an interrupted caller has it, too."""
+        with self._lock:
+            self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
+            self._open[number] = math.inf
+            ticket += (number,)
+            oldest, now = self._oldest, now_s()
+            while self._open.get(oldest, -math.inf) < now:
+                self._open.pop(oldest, None)
+                oldest += 1
+            self._oldest = oldest
+        return deduplication.encode_for_client(self._id, number, oldest, request)

@@ -1,0 +1,126 @@
+"""`Snapshot`: the keys and values of one instant."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+
+from tenure._api.commands import key_bytes
+from tenure._api.json_values import JsonSnapshot
+from tenure.errors import Closed
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._api.commands import Key
+    from tenure._api.views import Instant
+
+__all__ = ["Snapshot", "span"]
+
+T = TypeVar("T")
+
+LAST_BYTE = b"\xff"
+
+
+def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes | None]:
+    """Return the bounds (first, end) of a range. `end` is exclusive, or None for no bound."""
+    begin = key_bytes(prefix)
+    whole = begin.rstrip(LAST_BYTE)
+    end = whole[:-1] + bytes([whole[-1] + 1]) if whole else None
+    if start is not None:
+        begin = max(begin, key_bytes(start))
+    if stop is not None:
+        last = key_bytes(stop)
+        end = last if end is None else min(end, last)
+    return begin, end
+
+
+class Snapshot:
+    """The keys and values of one instant, for as long as it is open; get it as `kv.snapshot()`.
+
+    It reads local memory and never waits. Use it from one thread at a time. While it is open, values that have since
+    been overwritten stay in memory.
+
+    With `tenure.connect`, each read asks a member instead. It returns the newest values as long as everything that was
+    read before is unchanged, and raises `Conflict` after that.
+    """
+
+    def __init__(self, instant: Instant | None, age: float = 0.0) -> None:
+        self._instant = instant
+        self._age = age
+
+    @property
+    def age(self) -> float:
+        """The most seconds that it was behind the group when it was taken; 0 without `max_age`."""
+        return self._age
+
+    @property
+    def version(self) -> int:
+        """The state's version, which is the same on all members. Later states have higher versions."""
+        return self._open().state.version
+
+    @property
+    def json(self) -> JsonSnapshot[Self]:
+        """The same keys with JSON values."""
+        return JsonSnapshot(self)
+
+    @overload
+    def get(self, key: Key, default: None = None) -> bytes | None: ...
+    @overload
+    def get(self, key: Key, default: T) -> bytes | T: ...
+    def get(self, key: Key, default: object = None) -> object:
+        """The value of `key`, or `default` if the key does not exist."""
+        value = self._open().get(key_bytes(key))
+        return default if value is None else value
+
+    def keys(self, prefix: Key = b"") -> Iterator[bytes]:
+        """The keys of `items(prefix)`."""
+        return (key for key, _ in self.items(prefix))
+
+    def items(
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Keys and values in the order of the keys' bytes; collections, which Redis clients make, are left out.
+
+        Args:
+            prefix: what the keys begin with.
+            start: the lower bound, inclusive.
+            stop: the upper bound, exclusive.
+            reverse: from the last one backwards.
+            limit: how many at most.
+        """
+        first, end = span(prefix, start, stop)
+        return islice(self._open().items(first, end, backwards=reverse), limit)
+
+    def __getitem__(self, key: Key) -> bytes:
+        value = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    def __contains__(self, key: Key) -> bool:
+        return self.get(key) is not None
+
+    __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
+
+    def close(self) -> None:
+        """Release the snapshot. May be called repeatedly."""
+        self._instant = None
+
+    def __enter__(self) -> Self:
+        self._open()
+        return self
+
+    def __exit__(self, *exc_info: Any) -> None:
+        self.close()
+
+    def _open(self) -> Instant:
+        if self._instant is None:
+            raise Closed("this snapshot or transaction is not open")
+        return self._instant

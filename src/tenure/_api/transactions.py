@@ -1,0 +1,244 @@
+"""Transactions: reads and writes of one instant, committed atomically.
+
+A transaction reads a committed state in this process and buffers its writes. At the end, the leader checks whether
+anything that it read has changed. If so, it raises `Conflict` and has no effect; otherwise all its writes are applied.
+So transactions are serializable, and a read-only one sends nothing to commit.
+
+Transactions of this process that conflicted on the same key take turns instead of racing again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from weakref import WeakKeyDictionary
+
+from tenure._api import reads
+from tenure._api.backend import backend_of
+from tenure._api.codec import transaction
+from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
+from tenure._api.json_values import JsonTransaction
+from tenure._api.snapshots import Snapshot
+from tenure._api.views import Draft, Instant
+from tenure._process.forks import PerProcess
+from tenure.errors import Conflict, StoreFull, Timeout
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+    from collections.abc import Callable
+
+    from tenure._api.backend import Backend, BackendSource
+    from tenure._api.commands import Key
+    from tenure._store.machine import KeyValueMachine
+
+__all__ = ["Transaction", "Transactions"]
+
+T = TypeVar("T")
+
+TURNS = 64  # transactions that conflicted on the same key queue behind each other
+NEVER_ITS_TURN = "every attempt conflicted with another client's writes"
+
+
+class Transaction(Snapshot):
+    """Reads and writes that happen at one instant, or not at all. Get it as `coordinator.transaction()`.
+
+    Use it like a dictionary, inside `with` or `async with`. It commits at the end of the block. Its reads see its own
+    writes. An exception ends it without any effect. One thread uses it at a time.
+
+    Attributes:
+        made: the version that its commit created; 0 if it changed nothing.
+    """
+
+    _instant: Draft | None
+    made: int
+
+    def __init__(
+        self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None, timeout: float | None
+    ) -> None:
+        super().__init__(None)
+        self._backend = backend_of(coordinator, machine)
+        self._timeout = timeout
+        self._deadline: float | None = None
+        self.made = 0
+
+    def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
+        """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
+        expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
+        self._open().put(key_bytes(key), value_bytes(value), expires_in_ms)
+
+    def delete(self, key: Key) -> None:
+        """Delete `key` if it exists."""
+        self._open().delete(key_bytes(key))
+
+    @overload
+    def pop(self, key: Key) -> bytes: ...
+    @overload
+    def pop(self, key: Key, default: T) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED) -> object:
+        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        value = self.get(key)
+        if value is not None:
+            self.delete(key)
+        return or_default(key, value, default)
+
+    @property
+    def json(self) -> JsonTransaction[Self]:
+        """The same keys with JSON values."""
+        return JsonTransaction(self)
+
+    def __setitem__(self, key: Key, value: bytes) -> None:
+        self.set(key, value)
+
+    def __delitem__(self, key: Key) -> None:
+        if key not in self:
+            raise KeyError(key)
+        self.delete(key)
+
+    def _open(self) -> Draft:
+        super()._open()
+        assert self._instant is not None
+        return self._instant
+
+    def _end(self, kind: object) -> Draft | None:
+        """End the transaction, and return what must be committed."""
+        draft, self._instant = self._instant, None
+        return draft if kind is None and draft is not None and draft.writes else None
+
+    # With asyncio, only waiting for the leader suspends. Reads are local either way.
+
+    def __enter__(self) -> Self:
+        self._deadline = deadline_of(self._timeout)
+        self._instant = Draft(reads.newest_state(self._backend, self._timeout))
+        return self
+
+    def __exit__(self, kind: object, *exc_info: Any) -> None:
+        draft = self._end(kind)
+        if draft is not None:
+            self.made = judged(draft, self._backend.send(draft.request(), left_of(self._deadline)))
+
+    async def __aenter__(self) -> Self:
+        self._deadline = deadline_of(self._timeout)
+        self._instant = Draft(await reads.newest_state_async(self._backend, self._timeout))
+        return self
+
+    async def __aexit__(self, kind: object, *exc_info: Any) -> None:
+        draft = self._end(kind)
+        if draft is not None:
+            answer = await self._backend.send_async(draft.request(), left_of(self._deadline))
+            self.made = judged(draft, answer)
+
+
+def judged(draft: Draft, answer: bytes) -> int:
+    """Return the version that a commit created.
+
+    Raises:
+        Conflict: it was not carried out, since something that it has read has changed.
+        StoreFull: it was not carried out, since the store is full.
+    """
+    said, number = transaction.decode(answer)
+    if said == transaction.CHANGED:
+        raise Conflict("something that was read has changed meanwhile", key=draft.read(number))
+    if said == transaction.FULL:
+        raise StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
+    return number
+
+
+class Transactions:
+    """Creates a coordinator's transactions, and retries them after conflicts. Any thread, any event loop."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._turns = PerProcess(lambda: tuple(threading.Lock() for _ in range(TURNS)))
+        self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
+
+    def begin(self, timeout: float | None) -> Transaction:
+        """One transaction, for `with` or `async with`."""
+        return Transaction(self._backend, None, timeout)
+
+    def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
+        """Run `function` as a transaction, and retry it after conflicts."""
+        deadline = deadline_of(timeout)
+        turn: threading.Lock | None = None
+        try:
+            while True:
+                try:
+                    with self.begin(left_of(deadline)) as attempt:
+                        return function(attempt)
+                except Conflict as conflict:
+                    if turn is None:
+                        turn = self._take_turn(conflict, left_of(deadline))
+        finally:
+            if turn is not None:
+                turn.release()
+
+    def _take_turn(self, conflict: Conflict, timeout: float | None) -> threading.Lock:
+        turn = self._turns.get()[hash(conflict.key) % TURNS]
+        if not turn.acquire(timeout=-1 if timeout is None else max(timeout, 0.0)):
+            raise Timeout(NEVER_ITS_TURN) from conflict
+        return turn
+
+    async def run_async(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
+        """The same; `function` may be a coroutine function."""
+
+        async def attempt(left_s: float | None) -> T:
+            async with self.begin(left_s) as transaction:
+                answer = function(transaction)
+                return await answer if isinstance(answer, Awaitable) else answer
+
+        return await self._repeat(attempt, timeout_s)
+
+    async def write(self, function: Callable[[Draft], T], database: int) -> T:
+        """The same for an adapter, which uses raw keys and values."""
+
+        async def attempt(left_s: float | None) -> T:
+            draft = Draft(await reads.newest_state_async(self._backend, left_s, database), database)
+            answer = function(draft)
+            if draft.writes:
+                judged(draft, await self._backend.send_async(draft.request(), left_s))
+            return answer
+
+        return await self._repeat(attempt, None)
+
+    def date_ms(self) -> int:
+        """The group's date: Unix time in milliseconds."""
+        return self._backend.date_ms()
+
+    def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
+        """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
+        state = reads.state_now(self._backend, database, fenced=fenced)
+        return None if state is None else Instant(state, database)
+
+    async def instant(self, database: int, *, fenced: bool) -> Instant:
+        """The same, but waits if necessary."""
+        now = self.instant_now(database, fenced=fenced)
+        if now is not None:
+            return now
+        return Instant(await reads.newest_state_async(self._backend, None, database), database)
+
+    async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
+        deadline = deadline_of(timeout_s)
+        turn: asyncio.Lock | None = None
+        try:
+            while True:
+                try:
+                    return await attempt(left_of(deadline))
+                except Conflict as conflict:
+                    if turn is None:
+                        turn = await self._await_turn(conflict, left_of(deadline))
+        finally:
+            if turn is not None:
+                turn.release()
+
+    async def _await_turn(self, conflict: Conflict, timeout_s: float | None) -> asyncio.Lock:
+        loop = asyncio.get_running_loop()
+        if loop not in self._awaited_turns:
+            self._awaited_turns[loop] = tuple(asyncio.Lock() for _ in range(TURNS))
+        turn = self._awaited_turns[loop][hash(conflict.key) % TURNS]
+        try:
+            async with asyncio.timeout(timeout_s):
+                await turn.acquire()
+        except TimeoutError:
+            raise Timeout(NEVER_ITS_TURN) from conflict
+        return turn

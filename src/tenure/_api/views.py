@@ -1,0 +1,178 @@
+"""`Instant` reads one state of the store, and `Draft` builds a transaction on top of it.
+
+Keys and values are bytes, in byte order. `Draft` records its reads and writes, and encodes both in the request that the
+leader validates. Neither class waits, and neither is thread-safe.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from heapq import merge
+from itertools import islice
+from typing import TYPE_CHECKING, Protocol
+
+from tenure._api.codec import transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["Draft", "HeldState", "Instant"]
+
+FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want only one key
+
+
+class HeldState(Protocol):
+    """One committed state, readable as long as this object exists. A range is first <= key < end; None: no end."""
+
+    @property
+    def version(self) -> int:
+        """The state's version, which is the same on all members."""
+
+    def get(self, key: bytes, database: int = 0) -> bytes | None:
+        """Return the value of a key, or None."""
+
+    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """Count the keys of a range, including expired keys that were not removed yet."""
+
+    def page(
+        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        """Return some keys and values of a range, and the bound of the next page; None after the last page."""
+
+
+class Instant:
+    """The keys and values of one database as a committed state has them."""
+
+    __slots__ = ("database", "state")
+
+    def __init__(self, state: HeldState, database: int = 0) -> None:
+        self.state = state
+        self.database = database
+
+    def get(self, key: bytes) -> bytes | None:
+        """The value of `key`, or None."""
+        return self.state.get(key, self.database)
+
+    def items(
+        self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Keys and values with first <= key < end, in the order of their bytes; collections are left out."""
+        most = FIRST_PAGE
+        while True:
+            found, more = self.state.page(first, end, backwards, most, self.database)
+            yield from found
+            if more is None:
+                return
+            if backwards:
+                end = more
+            else:
+                first = more
+            most = LATER_PAGES
+
+
+class Draft(Instant):
+    """A transaction that is being written: its reads see its own writes."""
+
+    __slots__ = ("_emptied", "_keys", "_ordered", "_ranges", "_writes")
+
+    def __init__(self, state: HeldState, database: int = 0) -> None:
+        super().__init__(state, database)
+        self._keys: dict[bytes, bool] = {}
+        self._ranges: list[tuple[bytes, bytes | None]] = []
+        self._writes: dict[bytes, tuple[bytes, int] | None] = {}
+        self._ordered: list[tuple[bytes, int]] = []  # written keys, each with its position in `_writes`
+        self._emptied: tuple[bytes, bytes | None] | None = None  # a range in which all keys were deleted
+
+    def get(self, key: bytes) -> bytes | None:
+        """The value of `key` as it will be, or None."""
+        if key in self._writes:
+            written = self._writes[key]
+            return None if written is None else written[0]
+        self._keys[key] = True  # a collection raises an error, but it exists
+        value = self.state.get(key, self.database)
+        self._keys[key] = value is not None
+        return value
+
+    def items(
+        self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Keys and values including this transaction's writes. Writes made during the iteration may be left out."""
+        low, high = self._without_emptied(first, end, backwards=backwards)
+        own = self._written_keys(low, high, backwards=backwards)
+        stored = super().items(low, high, backwards=backwards)
+        place = len(self._ranges)
+        self._ranges.append((first, first))
+        last, only_deleted = None, True
+        for key, value in merge(stored, ((key, b"") for key in own), key=lambda pair: pair[0], reverse=backwards):
+            if key == last:
+                continue
+            last = key
+            # Only the keys that were yielded count as read, so changes beyond them cause no conflict.
+            self._ranges[place] = (key, end) if backwards else (first, key + b"\0")
+            if (written := self._writes.get(key, (value, 0))) is not None:
+                only_deleted = False
+                yield key, written[0]
+            elif only_deleted:
+                self._emptied = self._ranges[place]
+        self._ranges[place] = (first, end)
+
+    def _without_emptied(self, first: bytes, end: bytes | None, *, backwards: bool) -> tuple[bytes, bytes | None]:
+        """Leave out the deleted keys at the start of a listing. Draining a queue would pass them again and again."""
+        if self._emptied is not None:
+            low, high = self._emptied
+            if backwards and (high is None or (end is not None and end <= high)):
+                return first, low if end is None else min(low, end)
+            if not backwards and high is not None and low <= first:
+                return max(first, high), end
+        return first, end
+
+    def _written_keys(self, first: bytes, end: bytes | None, *, backwards: bool) -> Iterator[bytes]:
+        """The keys in this range that are written by now, in order."""
+        ordered, count = self._ordered, len(self._writes)
+        fresh = zip(islice(reversed(self._writes), count - len(ordered)), range(count - 1, -1, -1), strict=False)
+        if count > 2 * len(ordered):
+            ordered.extend(fresh)
+            ordered.sort()
+        else:
+            for entry in fresh:
+                insort(ordered, entry)
+        while True:  # each key is searched anew, because a listing inside this one may insert keys
+            if backwards:
+                at = (len(ordered) if end is None else bisect_left(ordered, (end,))) - 1
+            else:
+                at = bisect_left(ordered, (first,))
+            if not 0 <= at < len(ordered):
+                return
+            key, position = ordered[at]
+            if key < first or (end is not None and key >= end):
+                return
+            if position < count:
+                yield key
+            first, end = (first, key) if backwards else (key + b"\0", end)
+
+    def put(self, key: bytes, value: bytes, ttl_ms: int = 0) -> None:
+        """Set `key`, with a TTL of `ttl_ms` milliseconds from the commit; 0: no TTL."""
+        self._writes[key] = (value, ttl_ms)
+        if (emptied := self._emptied) and emptied[0] <= key and (emptied[1] is None or key < emptied[1]):
+            self._emptied = None
+
+    def delete(self, key: bytes) -> None:
+        """Drop `key`; one that is not there is fine."""
+        self._writes[key] = None
+
+    @property
+    def writes(self) -> bool:
+        """Whether the transaction has any writes."""
+        return bool(self._writes)
+
+    def request(self) -> bytes:
+        """Encode the reads and writes as a request for the leader."""
+        ranges = [
+            (first, end, self.state.count(first, end, self.database)) for first, end in self._ranges if first != end
+        ]
+        return transaction.encode(self.database, self.state.version, self._keys, ranges, self._writes)
+
+    def read(self, number: int) -> bytes | None:
+        """Return the key that the leader reports by this number: a key that was read, or the start of a range."""
+        read = [*self._keys, *(first for first, end in self._ranges if first != end)]
+        return read[number] if number < len(read) else None

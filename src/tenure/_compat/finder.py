@@ -1,0 +1,48 @@
+"""Serves the table in `paths.py` to `import`. Python asks this finder last, so it hides no file and costs nothing."""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from typing import TYPE_CHECKING
+
+from tenure._compat.paths import MOVED
+
+if TYPE_CHECKING:
+    from types import ModuleType
+
+__all__ = ["MovedModules", "moved_module"]
+
+
+class MovedModules:
+    """A finder and its loader."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        """See `importlib.abc.MetaPathFinder`."""
+        if name not in MOVED:
+            return None
+        is_package = any(other.startswith(f"{name}.") for other in MOVED)
+        return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # `importlib.abc` is slow to import
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create an empty module."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the module by its one successor, so that `mock.patch` reaches it. Or fill it from several."""
+        successors = MOVED[module.__name__]
+        if isinstance(successors, str):
+            sys.modules[module.__name__] = import_module(successors)
+            return
+        exported: list[str] = []
+        for successor in map(import_module, reversed(successors)):
+            vars(module).update((name, one) for name, one in vars(successor).items() if not name.startswith("__"))
+            exported += successor.__all__
+        vars(module)["__all__"] = exported
+
+
+def moved_module(package: str, name: str) -> ModuleType:
+    """The last resort of a package's `__getattr__`. Its former modules were its attributes once they were loaded."""
+    if f"{package}.{name}" not in MOVED:
+        raise AttributeError(f"module {package!r} has no attribute {name!r}")
+    return import_module(f"{package}.{name}")

@@ -1,0 +1,24 @@
+"""Keeps pickles readable for processes of earlier releases, which know only the old import paths."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar, get_type_hints
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["pickled_as_part_of"]
+
+T = TypeVar("T")
+
+
+def pickled_as_part_of(module: str) -> Callable[[T], T]:
+    """Make `pickle` name a class or function by `module`, which must export it."""
+
+    def rename(named: T) -> T:
+        if isinstance(named, type):  # its annotations would otherwise be looked up in that module
+            named.__annotations__ = get_type_hints(named)
+        named.__module__ = module
+        return named
+
+    return rename

@@ -1,0 +1,1 @@
+"""What the process does to its libraries: forks, signals, suspends and gevent."""

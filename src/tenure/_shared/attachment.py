@@ -1,0 +1,205 @@
+"""`Attachment`: what one process has of one holder. It ends with either of them. Any thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import select
+import socket
+import threading
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from tenure._process.clock import now_s
+from tenure._process.forks import is_uwsgi_master
+from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
+from tenure._shared.descriptors import hang_up, private, private_pair
+from tenure._shared.messages import receive, send_descriptors
+from tenure._store.attached import Incompatible, Reader
+from tenure._version import __version__
+from tenure.engine.outcome import Code
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._shared.channels import Reply
+    from tenure._shared.descriptors import Descriptor
+    from tenure._store.lease_reads import ReaderCell
+
+__all__ = ["Attachment"]
+
+logger = logging.getLogger("tenure.sharing")
+
+MOST_IDLE = 32  # channels that are kept for later calls
+MAX_CHANNELS = 64  # of threads that have one to themselves; each costs the holder a descriptor
+CROWDED_S = 1.0  # for which no further one is opened, after the holder has refused one
+
+
+class Attachment:
+    """A completed handshake, and the channels that were opened since.
+
+    Attributes:
+        welcome: what the holder said about itself and the member.
+        farewell: what it said about its successor when it ended; empty if it said nothing.
+        connection: it ends when the holder does.
+        mapped: whether this process can read the member's memory.
+    """
+
+    def __init__(
+        self, connection: socket.socket, welcome: dict[str, Any], descriptors: list[Descriptor], asked_ns: int
+    ) -> None:
+        """`asked_ns` is a reading of the lease clock from before the handshake."""
+        self.welcome = welcome
+        self.farewell: dict[str, Any] = {}
+        self._reader = map_store(welcome, descriptors[1:], asked_ns)
+        self.mapped = self._reader is not None
+        self._cells: WeakSet[ReaderCell] = WeakSet()
+        self.connection = connection
+        self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
+        self._door.setblocking(False)
+        self._lock = threading.RLock()
+        self._sockets: WeakSet[socket.socket] = WeakSet()
+        self._channels: WeakSet[Channel] = WeakSet()
+        self._idle: list[Channel] = []
+        self._common: CommonChannel | None = None
+        self._crowded_until = 0.0
+        self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
+
+    def lend_reader(self, cell: ReaderCell) -> Reader | None:
+        """Put the reader into `cell`. The end takes it out again, so that an idle process frees the holder's memory."""
+        with self._lock:
+            if self._reader is not None:
+                self._cells.add(cell)
+                cell.reader = self._reader
+            return self._reader
+
+    def release_keeper(self) -> None:
+        """Stop counting as attached, and go on using the member. A channel then shows the keeper's end."""
+        counted, self.connection = self.connection, self._connect()
+        counted.close()
+
+    def follow(self) -> None:
+        """Take the holder's messages until the connection ends."""
+        with contextlib.suppress(OSError):
+            while True:
+                self._take_message()
+
+    def has_ended(self) -> bool:
+        """`follow` without waiting. Returns whether the connection has ended."""
+        arrivals = select.poll()
+        arrivals.register(self.connection, select.POLLIN)
+        try:
+            while arrivals.poll(0):
+                self._take_message()
+        except OSError:
+            return True
+        return False
+
+    def _take_message(self) -> None:
+        """It skips the holder's own answer to a handshake that the greeter has completed."""
+        message, _ = receive(self.connection)
+        if isinstance(message, tuple):
+            name, level, text = message
+            logging.getLogger(name).log(level, "%s", text)
+        elif isinstance(message, dict) and "plan" in message:
+            self.farewell = message
+
+    def end(self) -> None:
+        """Wake all callers. The holder's forked children may keep its ends of the channels open."""
+        with self._lock:
+            self._reader = None
+            for cell in self._cells:
+                cell.reader = None
+            self._door.close()
+            for one in list(self._sockets):
+                hang_up(one)
+            self._idle.clear()
+            self._common = None
+            self._by_loop.clear()
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request to the member once, and wait for its reply."""
+        try:
+            channel = self._idle.pop()
+        except IndexError:
+            return self._ask_without_idle(kind, request, deadline, is_closed)
+        reply = channel.ask(kind, request, deadline, is_closed)
+        if not channel.broken and len(self._idle) < MOST_IDLE:
+            self._idle.append(channel)
+        return reply
+
+    def _ask_without_idle(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        try:
+            with self._lock:
+                channel = self._choose_channel()
+        except OSError as error:
+            self._crowded_until = now_s() + CROWDED_S
+            return not_sent(error)
+        reply = channel.ask(kind, request, deadline, is_closed)
+        if isinstance(channel, Channel):
+            if channel.broken or reply[0] == Code.CLOSED:
+                self._crowded_until = now_s() + CROWDED_S
+            elif len(self._idle) < MOST_IDLE:
+                self._idle.append(channel)
+        return reply
+
+    def _choose_channel(self) -> Channel | CommonChannel:
+        """Open a channel for this thread, or return the common one if there are too many."""
+        is_crowded = len(self._channels) >= MAX_CHANNELS or now_s() < self._crowded_until
+        if is_crowded and not is_uwsgi_master():
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                if self._common is None or self._common.broken:
+                    self._common = CommonChannel(self._connect())
+                return self._common
+        channel = Channel(self._connect(vital=is_crowded))
+        self._channels.add(channel)
+        return channel
+
+    async def ask_async(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """See `ask`."""
+        loop = asyncio.get_running_loop()
+        channel = self._by_loop.get(loop)
+        if channel is None or channel.broken:
+            with self._lock:
+                self._by_loop = {other: kept for other, kept in self._by_loop.items() if not other.is_closed()}
+                try:
+                    channel = self._by_loop[loop] = AsyncChannel(self._connect())
+                except OSError as error:
+                    return not_sent(error)
+        return await channel.ask(kind, request, deadline, is_closed)
+
+    def _connect(self, *, vital: bool = True) -> socket.socket:
+        """Open a connection to the compiled front end. Short of descriptors, that takes only vital ones."""
+        ours, theirs = private_pair()
+        with theirs, self._lock:
+            try:
+                send_descriptors(self._door, bytes([vital]), [theirs.fileno()])
+            except OSError:
+                ours.close()
+                raise
+            self._sockets.add(ours)
+        return ours
+
+
+def map_store(welcome: dict[str, Any], memory: list[Descriptor], asked_ns: int) -> Reader | None:
+    """Return a reader of the member's memory, or log why there is none (rule A10). Closes the descriptors."""
+    try:
+        if welcome["version"] != __version__:
+            reason = f"the member runs another build of tenure, {welcome['version']}"
+        elif not memory:
+            reason = welcome["not_exported"]
+        else:
+            return Reader(memory[0].fileno(), memory[1].fileno(), asked_ns)
+    except (Incompatible, OSError) as error:
+        reason = str(error)
+    finally:
+        for one in memory:
+            one.close()
+    logger.warning("reads go through a socket, not through the memory of process %d: %s", welcome["pid"], reason)
+    return None
+
+
+def not_sent(error: OSError) -> Reply:
+    return (*NOT_SENT[:3], str(error).encode())

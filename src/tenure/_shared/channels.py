@@ -1,0 +1,307 @@
+"""Connections to the compiled front end of the holder; `_host/local_front.pyx` describes the frames.
+
+A thread has a `Channel` to itself while it waits. When many wait, the others share one `CommonChannel`. All tasks of an
+event loop share one `AsyncChannel`. None of them raises an error when the holder ends or time runs out: the reply's
+code says whether the request may have taken effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import errno
+import itertools
+import os
+import select
+import socket
+import struct
+import threading
+import weakref
+from typing import TYPE_CHECKING, TypeAlias
+
+from tenure._host.local_front import GIVE_UP, exchange
+from tenure._process.clock import now_s
+from tenure._process.forks import this_process
+from tenure._process.greenlets import gevent_monkey
+from tenure._process.signals import is_from_signal_handler
+from tenure._shared.descriptors import Descriptor, hang_up, private
+from tenure.engine.outcome import Code
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["NOT_SENT", "AsyncChannel", "Channel", "CommonChannel", "Reply"]
+
+Reply: TypeAlias = "tuple[int, int, int, bytes]"  # code, index, term, answer
+
+REQUEST = struct.Struct("=IIQ")
+REPLY = struct.Struct("=IiQQQ")
+NOT_SENT: Reply = (Code.CLOSED, 0, 0, b"")
+LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
+READ_BYTES = 1 << 16
+STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
+GRACE_S = 0.25  # for the reply to GIVE_UP
+
+
+class Frames:
+    """A socket, and what has arrived of the next replies."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        connection.setblocking(False)
+        self.socket = connection
+        self.broken = False
+        self._input = bytearray()
+        self._tag = 0
+        weakref.finalize(self, connection.close).atexit = False  # only then is it certain that no thread uses it
+
+    def _receive(self) -> None:
+        data = self.socket.recv(READ_BYTES)
+        if not data:
+            raise ConnectionError(errno.ECONNRESET, "the holder has closed the connection")
+        self._input += data
+
+    def _next_reply(self) -> tuple[int, Reply] | None:
+        if len(self._input) < REPLY.size:
+            return None
+        size, code, tag, index, term = REPLY.unpack_from(self._input)
+        end = REPLY.size + size
+        if len(self._input) < end:
+            return None
+        answer = bytes(self._input[REPLY.size : end])
+        del self._input[:end]
+        return tag, (code, index, term, answer)
+
+
+class Channel(Frames):
+    """For one thread at a time."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self._readable, self._writable = select.poll(), select.poll()
+        self._readable.register(connection, select.POLLIN)
+        self._writable.register(connection, select.POLLOUT)
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply."""
+        if (left_s := deadline - now_s()) <= 0:
+            return NOT_SENT
+        self._tag += 1
+        frame = REQUEST.pack(len(request), kind, self._tag) + request
+        wait_ms = 0 if gevent_monkey() else int(min(left_s, STEP_S) * 1000)  # greenlets must wait in Python
+        failure, self.broken = LOST, True
+        try:
+            sent, arrived = exchange(self.socket.fileno(), frame, wait_ms)
+            if isinstance(arrived, tuple):
+                self.broken = False
+                return arrived
+            if sent < len(frame):
+                failure = NOT_SENT
+                self._send(memoryview(frame)[sent:], deadline)
+                failure = LOST
+            self._input += arrived
+            reply = self._wait(deadline, is_closed)
+            if reply is None:
+                grace = now_s() + GRACE_S
+                self._send(REQUEST.pack(0, GIVE_UP, self._tag), grace)
+                reply = self._wait(grace, lambda: False)
+            self.broken = reply is None
+        except OSError as error:
+            if is_from_signal_handler(error):
+                raise
+            return failure
+        finally:
+            if self.broken:  # also after Ctrl-C: this gives the request up
+                hang_up(self.socket)
+        return reply or LOST
+
+    def _send(self, data: bytes | memoryview, deadline: float) -> None:
+        while (left_s := deadline - now_s()) > 0:
+            try:
+                sent = self.socket.send(data, socket.MSG_NOSIGNAL)
+            except BlockingIOError:
+                self._writable.poll(min(left_s, STEP_S) * 1000)
+                continue
+            if sent == len(data):
+                return
+            data = memoryview(data)[sent:]
+        raise TimeoutError(errno.ETIMEDOUT, "the holder does not take the request")
+
+    def _wait(self, deadline: float, is_closed: Callable[[], bool]) -> Reply | None:
+        while (left_s := deadline - now_s()) > 0:
+            if self._readable.poll(min(left_s, STEP_S) * 1000):
+                self._receive()
+                if (found := self._next_reply()) is not None:
+                    return found[1]
+            elif is_closed():
+                break
+        return None
+
+
+class CommonChannel(Frames):
+    """For any number of threads. A thread of its own uses the socket, so that an interrupted caller harms no other."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        """Raises `RuntimeError` if no thread can be started."""
+        super().__init__(connection)
+        self._here = this_process().here
+        self._wakeup = private(lambda: Descriptor(os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)))
+        self._tags = itertools.count(1)
+        self._frames: collections.deque[bytes] = collections.deque()
+        self._pending: dict[int, tuple[threading.Lock, list[Reply]]] = {}
+        threading.Thread(target=self._run, name="tenure-channel", daemon=True).start()
+
+    def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply."""
+        tag, answered = next(self._tags), threading.Lock()
+        replies: list[Reply] = []
+        answered.acquire()
+        try:
+            self._pending[tag] = (answered, replies)
+            if self.broken or now_s() >= deadline:
+                return NOT_SENT
+            try:
+                self._send(REQUEST.pack(len(request), kind, tag) + request)
+                while (left_s := deadline - now_s()) > 0 and not answered.acquire(timeout=min(left_s, STEP_S)):
+                    if is_closed():
+                        break
+            finally:
+                if not replies:  # also after Ctrl-C
+                    self._send(REQUEST.pack(0, GIVE_UP, tag))
+            if not replies:
+                answered.acquire(timeout=GRACE_S)
+            return replies[0] if replies else LOST
+        finally:
+            self._pending.pop(tag, None)
+
+    def _send(self, frame: bytes) -> None:
+        if self._here[0]:  # a greenlet survives a fork
+            self._frames.append(frame)
+            os.eventfd_write(self._wakeup.fileno(), 1)
+
+    def _run(self) -> None:
+        output = bytearray()
+        events = select.poll()
+        events.register(self._wakeup, select.POLLIN)
+        try:
+            with contextlib.suppress(OSError):
+                while True:
+                    events.register(self.socket, select.POLLIN | (select.POLLOUT if output else 0))
+                    events.poll()
+                    if not self._here[0]:
+                        return
+                    self._read()
+                    self._write(output)
+        finally:
+            self.broken = True
+            hang_up(self.socket)
+            for tag in self._pending.copy():
+                self._resolve(tag, LOST)
+
+    def _read(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            self._receive()
+        while (found := self._next_reply()) is not None:
+            self._resolve(*found)
+
+    def _write(self, output: bytearray) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.eventfd_read(self._wakeup.fileno())
+        while self._frames:
+            output += self._frames.popleft()
+        try:
+            if output:
+                del output[: self.socket.send(output, socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            pass
+        except OSError:  # `_read` takes the replies that have arrived, and then meets the end
+            output.clear()
+            hang_up(self.socket)
+
+    def _resolve(self, tag: int, reply: Reply) -> None:
+        if (waiting := self._pending.pop(tag, None)) is not None:
+            answered, replies = waiting
+            replies.append(reply)
+            answered.release()
+
+
+class AsyncChannel(Frames):
+    """For the tasks of the running event loop."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        super().__init__(connection)
+        self._loop = asyncio.get_running_loop()
+        self._output = bytearray()
+        self._pending: dict[int, asyncio.Future[Reply]] = {}
+        self._timers: dict[int, asyncio.TimerHandle] = {}
+        self._loop.add_reader(connection.fileno(), self._read)
+
+    async def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
+        """Send a request and wait for its reply. Cancelling gives the request up."""
+        if now_s() >= deadline:
+            return NOT_SENT
+        tag = self._tag = self._tag + 1
+        reply: asyncio.Future[Reply] = self._loop.create_future()
+        self._pending[tag] = reply
+        try:
+            self._send(REQUEST.pack(len(request), kind, tag) + request)
+            self._check_later(tag, deadline, is_closed)  # after sending, so that the member works meanwhile
+            return await reply
+        except asyncio.CancelledError:
+            self._send(REQUEST.pack(0, GIVE_UP, tag))
+            raise
+        finally:
+            if (timer := self._timers.pop(tag, None)) is not None:
+                timer.cancel()
+            del self._pending[tag]
+
+    def _check_later(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+        delay_s = min(deadline - now_s(), STEP_S)
+        self._timers[tag] = self._loop.call_later(delay_s, self._check, tag, deadline, is_closed)
+
+    def _check(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+        if now_s() < deadline and not is_closed():
+            self._check_later(tag, deadline, is_closed)
+        else:
+            self._send(REQUEST.pack(0, GIVE_UP, tag))
+            self._timers[tag] = self._loop.call_later(GRACE_S, self._resolve, tag, LOST)
+
+    def _resolve(self, tag: int, reply: Reply) -> None:
+        waiting = self._pending.get(tag)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(reply)
+
+    def _send(self, data: bytes) -> None:
+        was_idle = not self._output
+        self._output += data
+        if was_idle and not self._flush():
+            self._loop.add_writer(self.socket.fileno(), self._write)
+
+    def _write(self) -> None:
+        if self._flush():
+            self._loop.remove_writer(self.socket.fileno())
+
+    def _flush(self) -> bool:
+        """Returns whether nothing is left to send."""
+        try:
+            del self._output[: self.socket.send(self._output, socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            pass
+        except OSError:  # `_read` takes the replies that have arrived, and then meets the end
+            self._output.clear()
+            hang_up(self.socket)
+        return not self._output
+
+    def _read(self) -> None:
+        try:
+            self._receive()
+        except BlockingIOError:
+            return
+        except OSError:
+            self.broken = True
+            self._loop.remove_reader(self.socket.fileno())
+            self._loop.remove_writer(self.socket.fileno())
+            for tag in self._pending:
+                self._resolve(tag, LOST)
+        while (found := self._next_reply()) is not None:
+            self._resolve(*found)

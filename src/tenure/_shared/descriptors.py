@@ -1,0 +1,97 @@
+"""Descriptors that a forked child closes as soon as it notices the fork (rule A3).
+
+Processes learn of each other's end from sockets that close and locks that are released. A copy in a child would hide
+that end. So a descriptor is opened and registered in one step, which `os.fork` does not interrupt.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import threading
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._process.forks import OwnsDescriptor, PerProcess, this_process
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+__all__ = [
+    "Descriptor",
+    "fill_standard_streams",
+    "hang_up",
+    "private",
+    "private_descriptors",
+    "private_pair",
+]
+
+C = TypeVar("C", bound=OwnsDescriptor)
+
+opening = PerProcess(threading.RLock)
+
+
+class Descriptor:
+    """Owns a file descriptor."""
+
+    def __init__(self, number: int) -> None:
+        self._numbers = [number]
+
+    def fileno(self) -> int:
+        """Return its number; -1 once it is closed."""
+        return next(iter(self._numbers), -1)
+
+    def detach(self) -> int:
+        """Return its number, and leave it open; -1 once it is closed."""
+        return self._numbers.pop() if self._numbers else -1
+
+    def close(self, _close: Callable[[int], None] = os.close) -> None:
+        """Close it. May be repeated, even while the interpreter exits."""
+        if self._numbers:
+            _close(self._numbers.pop())
+
+    __del__ = close
+
+
+def private(make: Callable[[], C]) -> C:
+    """Return what `make` opens, which must not block."""
+    with opening.get():
+        made = make()
+        this_process().close_in_children(made)
+        return made
+
+
+def private_descriptors(make: Callable[[], Iterable[int]]) -> list[Descriptor]:
+    """Own the descriptors that `make` opens."""
+    with opening.get():
+        made = [Descriptor(number) for number in make()]
+        for one in made:
+            this_process().close_in_children(one)
+        return made
+
+
+def private_pair(kind: int = socket.SOCK_STREAM) -> tuple[socket.socket, socket.socket]:
+    """Return two connected sockets."""
+    with opening.get():
+        pair = socket.socketpair(socket.AF_UNIX, kind)
+        for one in pair:
+            this_process().close_in_children(one)
+    for one in pair:
+        one.settimeout(None)  # whatever `socket.setdefaulttimeout` says
+    return pair
+
+
+def hang_up(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+    """End a connection and wake the threads that wait on it. Its descriptor stays open, so any thread may call this."""
+    with contextlib.suppress(OSError):
+        connection.shutdown(how)
+
+
+def fill_standard_streams() -> None:
+    """Open /dev/null in place of closed standard streams, so that stray output cannot reach a socket or the log."""
+    while (number := os.open(os.devnull, os.O_RDWR)) <= 2:
+        os.set_inheritable(number, True)
+    os.close(number)
+
+
+os.register_at_fork(before=lambda: opening.get().acquire(), after_in_parent=lambda: opening.get().release())

@@ -1,0 +1,156 @@
+"""`SharedDirectory`: where the processes of a machine find the holder of a member, or choose one.
+
+The holder has the *claim*, an `flock` on the directory itself, from before it opens the member until after it has
+closed it. Only the process with the claim touches `member.sock`. The data has a lock of its own, which also keeps out
+processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
+the member is about to be taken over. The lock covers one byte, whose offset is the *generation* of the holder that
+the process was attached to last. So a new holder learns whether all processes have returned.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import socket
+import struct
+from pathlib import Path
+
+from tenure._shared.descriptors import Descriptor, private
+from tenure._storage.error import owner_of
+from tenure._storage.owner import keep_owner
+from tenure.engine.roster import make_parents, sync_directory
+from tenure.errors import StorageError
+
+__all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
+
+SOCKET = "member.sock"
+NO_GENERATION = 1  # before the first welcome, and with a holder of release 3757888
+FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
+
+
+class SharedDirectory:
+    """A member's directory, held open.
+
+    Attributes:
+        path: its absolute path, without links.
+        identity: its device and inode.
+    """
+
+    def __init__(self, path: str | os.PathLike[str], identity: tuple[int, int] | None = None) -> None:
+        """Open it, or make it. A forked child passes the `identity` that its parent has found."""
+        self.path = Path(os.path.realpath(path))
+        try:
+            if identity is None and not self.path.exists():
+                make_parents(self.path)
+                self.path.mkdir(0o700, exist_ok=True)
+                keep_owner(self.path)
+                sync_directory(self.path.parent)
+            self._handle = open_directory(self.path, identity)
+        except OSError as error:
+            raise self.unusable(error) from error
+        self.identity = identity_of(self._handle)
+        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # a socket's path ends at 108 bytes
+
+    def reopened(self) -> SharedDirectory:
+        """Return the same directory for a forked child, which has closed its parent's descriptor."""
+        return SharedDirectory(self.path, self.identity)
+
+    def unusable(self, error: OSError) -> StorageError:
+        """Return the error to raise for a failed system call."""
+        message = f"cannot share {self.path}: {error.strerror or error}{owner_of(self.path / SOCKET, error.errno)}"
+        return StorageError(message, path=str(self.path), errno=error.errno)
+
+    def claim(self) -> Descriptor | None:
+        """Take the claim, unless another process has it. It lasts until all copies of the result are closed."""
+        claim = open_directory(self.path, self.identity)
+        try:
+            fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return None
+        return claim
+
+    def mark_attached(self, generation: int | None) -> None:
+        """Tell other processes that this one would take the member over; with None, that it would not."""
+        if generation is None:
+            file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK)
+            return
+        file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_RDLCK, (generation, 1))
+        for others in all_but(generation):
+            file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, others)
+
+    def has_attached(self) -> bool:
+        """Whether another process would take the member over."""
+        return file_lock(self._handle, fcntl.F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
+
+    def connect(self, *, to_greeter: bool = False) -> socket.socket | None:
+        """Connect to the holder; None if none accepts connections now."""
+        connection = private(lambda: socket.socket(socket.AF_UNIX))
+        connection.setblocking(False)
+        try:
+            if to_greeter:
+                connection.bind("")  # the kernel chooses an address, which is all that the greeter looks at
+            connection.connect(str(self._socket))
+        except OSError as error:
+            connection.close()
+            if isinstance(error, FileNotFoundError | ConnectionError | BlockingIOError):
+                return None
+            raise
+        connection.setblocking(True)
+        return connection
+
+    def listen(self, listener: socket.socket) -> None:
+        """Listen on the socket, replacing one that a killed holder has left."""
+        self.remove_socket()
+        listener.bind(str(self._socket))
+        self._socket.chmod(0o600)
+        keep_owner(self._socket)
+        listener.listen(socket.SOMAXCONN)
+
+    def has_data(self) -> bool:
+        """Whether its path still leads to the files of a member."""
+        return (self.path / "identity").exists()
+
+    def has_socket(self) -> bool:
+        """Whether the socket's file exists. A cleaner of old files may have removed it."""
+        return self._socket.is_socket()
+
+    def remove_socket(self) -> None:
+        """Remove the socket's file, if possible."""
+        with contextlib.suppress(OSError):
+            self._socket.unlink()
+
+
+def new_generation() -> int:
+    """Return the generation of a new holder."""
+    return NO_GENERATION + 1 + (int.from_bytes(os.urandom(8)) >> 4)
+
+
+def have_all_returned(claim: Descriptor, generation: int) -> bool:
+    """Whether no process is left that has yet to attach to this generation's holder."""
+    return all(file_lock(claim, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, one) == fcntl.F_UNLCK for one in all_but(generation))
+
+
+def all_but(generation: int) -> list[tuple[int, int]]:
+    return [(0, generation), (generation + 1, 0)]
+
+
+def file_lock(directory: Descriptor, command: int, kind: int, span: tuple[int, int] = (0, 0)) -> int:
+    """`span` is an offset and a length; the length 0 has no end."""
+    try:
+        return int(FILE_LOCK.unpack(fcntl.fcntl(directory, command, FILE_LOCK.pack(kind, 0, *span, 0)))[0])
+    except OSError:  # this file system has no such locks, so any process may take over
+        return fcntl.F_UNLCK
+
+
+def open_directory(path: Path, identity: tuple[int, int] | None) -> Descriptor:
+    opened = private(lambda: Descriptor(os.open(path, os.O_RDONLY | os.O_DIRECTORY)))
+    if identity not in (None, identity_of(opened)):  # an open store must not continue with other data
+        raise OSError(errno.ESTALE, "the directory was replaced while the store was open")
+    return opened
+
+
+def identity_of(directory: Descriptor) -> tuple[int, int]:
+    found = os.fstat(directory.fileno())
+    return found.st_dev, found.st_ino

@@ -1,0 +1,72 @@
+"""`Entrance`: the holder's end of `member.sock`. `_host/greeter.pyx` accepts, and passes the connections on to here."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import select
+import socket
+from typing import TYPE_CHECKING
+
+from tenure._host.greeter import Greeter
+from tenure._shared.descriptors import hang_up, private, private_pair
+from tenure._shared.messages import receive_descriptors
+
+if TYPE_CHECKING:
+    from tenure._host.exporter import Exporter
+    from tenure._shared.directory import SharedDirectory
+
+__all__ = ["Entrance"]
+
+logger = logging.getLogger("tenure.sharing")
+
+
+class Entrance:
+    """Listens from its construction until `close`. For the holder's accepting thread, except for `wake`."""
+
+    def __init__(
+        self, directory: SharedDirectory, door: socket.socket, exporter: Exporter | None, welcome: bytes
+    ) -> None:
+        """The last three are the `Greeter`'s."""
+        self._directory = directory
+        self._greeting = (door.fileno(), exporter, welcome)
+        with contextlib.ExitStack() as stack:
+            self._arrivals, self._from_greeter = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
+            stack.callback(directory.remove_socket)
+            self._listening = self._listen()
+            self._resources = stack.pop_all()
+
+    def _listen(self) -> contextlib.ExitStack:
+        with contextlib.ExitStack() as stack:
+            listener = stack.enter_context(private(lambda: socket.socket(socket.AF_UNIX)))
+            listener.setblocking(False)
+            self._directory.listen(listener)
+            stack.callback(Greeter(listener.fileno(), self._from_greeter.fileno(), *self._greeting).close)
+            return stack.pop_all()
+
+    def wait(self, wait_ms: int) -> bool:
+        """Wait for a connection or for `wake`. Returns whether one of them has come."""
+        arrivals = select.poll()
+        arrivals.register(self._arrivals, select.POLLIN)
+        return bool(arrivals.poll(wait_ms))
+
+    def accept(self) -> socket.socket:
+        """Return the connection that `wait` has found."""
+        _, (descriptor,) = receive_descriptors(self._arrivals)
+        return private(lambda: socket.socket(fileno=descriptor.detach()))
+
+    def mend(self) -> None:
+        """Listen again if the socket has lost its file. A socket can be bound only once, so a new one takes over."""
+        if not self._directory.has_socket():
+            former, self._listening = self._listening, self._listen()
+            former.close()
+            logger.warning("the socket in %s was removed, and has been made again", self._directory.path)
+
+    def wake(self) -> None:
+        """End `wait`, for good."""
+        hang_up(self._arrivals)
+
+    def close(self) -> None:
+        """Stop listening, and remove the socket's file. May be repeated."""
+        with self._resources:
+            self._listening.close()

@@ -1,0 +1,93 @@
+"""The attaching process's side of the handshake on `member.sock`."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import select
+import socket
+import struct
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from tenure._shared.messages import PROTOCOL, receive, send
+from tenure.errors import Closed, Refused, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure._shared.descriptors import Descriptor
+    from tenure._shared.directory import SharedDirectory
+
+__all__ = ["TurnedAway", "is_keeper", "pid_of", "shake_hands"]
+
+BUSY_MS = 250  # after which the holder's Python threads count as busy
+CREDENTIALS = struct.Struct("iII")  # `struct ucred`: pid, uid, gid
+
+
+class TurnedAway(ConnectionError):
+    """The holder cannot take another process now; the text says why."""
+
+
+def shake_hands(
+    connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], limit_s: float = math.inf
+) -> tuple[dict[str, Any], list[Descriptor]]:
+    """Return the holder's welcome and its descriptors. Raises `ConnectionError` if the holder ends meanwhile.
+
+    If `_host/greeter.pyx` has answered in its place, the holder's own welcome still arrives on `connection` later.
+    """
+    send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
+    deadline = time.monotonic() + limit_s
+    found = None
+    while found is None:
+        if readable([connection], BUSY_MS):
+            found = receive(connection)
+        elif time.monotonic() > deadline:
+            raise TimeoutError("the holder does not answer")
+        else:
+            found = ask_greeter(connection, directory, deadline)
+    welcome, descriptors = found
+    if isinstance(welcome, TenureError):
+        raise TurnedAway(str(welcome)) if isinstance(welcome, Closed) else welcome
+    if welcome["protocol"] != PROTOCOL:
+        raise Refused(
+            f"process {welcome['pid']} holds the member with an incompatible version of tenure: "
+            "stop all processes that share the directory, and start them with one version"
+        )
+    return welcome, descriptors
+
+
+def ask_greeter(
+    connection: socket.socket, directory: SharedDirectory, deadline: float
+) -> tuple[Any, list[Descriptor]] | None:
+    """Return the greeter's welcome, unless the holder answers first. A holder of release 3757888 has no greeter."""
+    if (second := directory.connect(to_greeter=True)) is not None:
+        with second, contextlib.suppress(ConnectionError):
+            while not (ready := readable([connection, second], BUSY_MS)) and time.monotonic() < deadline:
+                pass
+            if ready == {second.fileno()}:
+                return receive(second)
+    return None
+
+
+def readable(connections: list[socket.socket], wait_ms: int) -> set[int]:
+    arrivals = select.poll()
+    for one in connections:
+        if one.fileno() < 0:
+            raise ConnectionError("the connection was closed by a fork")
+        arrivals.register(one, select.POLLIN)
+    return {number for number, _ in arrivals.poll(wait_ms)}
+
+
+def pid_of(connection: socket.socket) -> int:
+    """The process that listens at the other end; 0 if it is outside this PID namespace."""
+    return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))[0])
+
+
+def is_keeper(pid: int) -> bool:
+    """Whether a process is known to be a keeper."""
+    try:
+        return b"\0-m\0tenure.keeper\0" in Path(f"/proc/{pid}/cmdline").read_bytes()
+    except OSError:
+        return False

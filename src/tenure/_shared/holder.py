@@ -1,0 +1,382 @@
+"""`Holder`: runs the member of a shared store, and serves `member.sock`.
+
+Each connection has a thread and carries one request. After `attach` it stays open for as long as both processes use the
+store, so that each notices the other's end. Writes and fences never pass through here.
+
+A member is never changed in place. `Holder.hand_over` ends it, and an ordinary takeover opens it again.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import dataclasses
+import errno
+import logging
+import os
+import socket
+import threading
+import time
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure._core.reserve import must_refuse
+from tenure._host.exporter import Exporter
+from tenure._host.local_front import LocalFrontEnd
+from tenure._process.forks import this_process
+from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
+from tenure._shared.directory import have_all_returned, new_generation
+from tenure._shared.entrance import Entrance
+from tenure._shared.messages import PROTOCOL, framed, receive, send
+from tenure._shared.succession import Guest, Plan, next_plan, starters, this_build
+from tenure._version import __version__
+from tenure.engine._arguments import MemberArguments, differences, fields_of
+from tenure.engine._opening import open_engine
+from tenure.engine.passing_failures import Reopening, passing_failure
+from tenure.engine.protocol import Status
+from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from tenure._shared.descriptors import Descriptor
+    from tenure._shared.directory import SharedDirectory
+    from tenure._store.machine import KeyValueMachine
+    from tenure.engine.front_ends import HostFacts
+    from tenure.engine.native import NativeEngine
+
+__all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
+
+logger = logging.getLogger("tenure.sharing")
+
+# What attached processes may use of the engine.
+ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
+ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
+ENGINE_CHANGES = {
+    "add_learner",
+    "add_voter",
+    "change_members",
+    "demote",
+    "promote",
+    "remove",
+    "replace",
+    "transfer_leadership",
+}
+WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # any number of them may be open during an outage
+
+RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
+RETRY_S = 0.02
+LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
+CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons for a hand-over
+
+
+class Holder:
+    """The member, in the process that has the claim on its directory.
+
+    Attributes:
+        closing: whether it has begun to end. Once this is set, it hands nothing over by itself.
+    """
+
+    def __init__(self, directory: SharedDirectory, claim: Descriptor, plan: Plan) -> None:
+        """Open the member, and own `claim`."""
+        self.closing = False
+        self._directory = directory
+        self._claim = claim
+        self._generation = new_generation()
+        self._builds = {this_build()}
+        self._pid = os.getpid()
+        self._here = this_process().here
+        self._exporter: Exporter | None = None
+        self._not_exported = "the member is not running"  # the reason
+        self._changed = threading.Condition()  # guards `closing` and the next four
+        self._connections: dict[socket.socket, threading.Thread] = {}
+        self._guests: dict[socket.socket, Guest] = {}
+        self._leaving: list[socket.socket] = []  # of processes whose `close` waits for the member's end
+        self._reason = ""  # of the hand-over
+        self._last_words: collections.deque[bytes] = collections.deque()  # of processes that have left
+        self._reopening = Reopening()
+        self._ending = threading.Lock()
+        self._has_ended = False
+        try:
+            self._start_by(plan)
+        except BaseException:
+            claim.close()
+            raise
+
+    def _start_by(self, plan: Plan) -> None:
+        try:
+            self._start(Plan(plan.arguments, refusal=plan.refusal))
+        except Exception as error:
+            if plan.fallback is None:
+                raise
+            self._start(Plan(plan.fallback, refusal=(plan.arguments, plan.newest_ns, str(error))))
+            logger.error(
+                "the member of %s runs without the arguments of some processes (%s), since they have failed: %s",
+                self._directory.path,
+                ", ".join(differences(plan.arguments, plan.fallback)),
+                error,
+            )
+
+    def _start(self, running: Plan) -> None:
+        self._running = running
+        with contextlib.ExitStack() as stack:
+            self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
+            given = MemberArguments.from_plain(running.arguments)
+            self.engine = self._open(given)
+            stack.callback(self.engine.close, graceful=False)
+            self._endpoints = stack.enter_context(contextlib.ExitStack())
+            if given.admin is not None:
+                from tenure.admin.embedded import start_admin
+                from tenure.coordinator.coordinator import Coordinator
+
+                self._endpoints.enter_context(start_admin(self.engine, Coordinator(self.engine), given))
+            self._entrance = Entrance(self._directory, self._door, self._exporter, framed(self._introduction()))
+            stack.callback(self._entrance.close)
+            self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
+            self._acceptor.start()
+            self._resources = stack.pop_all()
+
+    def _open(self, arguments: MemberArguments) -> NativeEngine:
+        deadline = time.monotonic() + RELEASE_S
+        while True:
+            try:
+                return open_engine(
+                    self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno()), self._export]
+                )
+            except DirectoryLocked:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(RETRY_S)
+
+    def _export(self, facts: HostFacts) -> Exporter | None:
+        try:
+            self._exporter = Exporter(cast("KeyValueMachine", facts.state_machine))
+        except OSError as error:
+            self._exporter, self._not_exported = None, f"the holder cannot share it: {error}"
+        return self._exporter
+
+    # ------------------------------------------------------------------------------------------------------ connections
+
+    def _accept(self) -> None:
+        checked = time.monotonic()
+        while True:
+            has_arrival = self._entrance.wait(CHECK_MS)
+            if self.closing or not self._here[0]:  # a greenlet survives a fork
+                return
+            try:
+                if has_arrival:
+                    self.serve(self._entrance.accept())
+                if not has_arrival or time.monotonic() - checked > CHECK_MS / 1000:
+                    checked = time.monotonic()
+                    self._reconsider()
+                    self._reopen_if_due()
+                    self._entrance.mend()
+            except OSError:  # out of descriptors, or the directory is gone too
+                time.sleep(RETRY_S)
+
+    def serve(self, connection: socket.socket) -> None:
+        """Serve a connection in a new thread."""
+        connection.setblocking(True)
+        thread = threading.Thread(target=self._serve, args=(connection,), name="tenure-attached", daemon=True)
+        self._connections[connection] = thread
+        try:
+            thread.start()
+        except RuntimeError:  # out of threads: the other process tries again
+            self._forget(connection)
+
+    def _serve(self, connection: socket.socket) -> None:
+        try:
+            with contextlib.suppress(OSError):  # the other process has gone
+                try:
+                    (name, arguments, named), _ = receive(connection)
+                    if must_refuse(connection.fileno(), vital=name not in WAITING_QUERIES):
+                        raise self._crowded()
+                    if name == "attach":
+                        self._attend(connection, Guest(**fields_of(Guest, named)))
+                    else:
+                        send(connection, self._answer(name, arguments, named))
+                except TenureError as error:
+                    send(connection, error)
+        finally:
+            self._forget(connection)
+        if not self.closing:
+            self._end_sessions()
+
+    def _end_sessions(self) -> None:
+        """Drop the stored answers of processes that have left. What fails here, the leader drops some minutes later."""
+        with contextlib.suppress(IndexError, TenureError):
+            while self._last_words:
+                last_word = self._last_words.popleft()
+                if self.engine.leader is not None:
+                    self.engine.propose(last_word, timeout=LAST_WORD_S)
+
+    def _crowded(self) -> Closed:
+        """The other process tries again."""
+        return Closed(
+            f"process {self._pid}, which holds the member, has too many open files: raise its limit (ulimit -n)"
+        )
+
+    def _attend(self, connection: socket.socket, guest: Guest) -> None:
+        """Serve an attached process until it leaves. It reports whenever its stores' arguments change."""
+        with self._changed:
+            self._welcome(connection, guest)
+            self._guests[connection] = guest
+            self._changed.notify_all()
+        while True:
+            self._reconsider()
+            guest.requests, _ = receive(connection)
+
+    def _introduction(self) -> dict[str, Any]:
+        config = self.engine.config
+        return {
+            "protocol": PROTOCOL,
+            "version": __version__,
+            "pid": self._pid,
+            "generation": self._generation,
+            "arguments": self._running.arguments,
+            "refusal": self._running.refusal,
+            "call_timeout_s": config.call_timeout_s,
+            "shutdown_timeout_s": config.shutdown_timeout_s,
+            "max_unit_bytes": config.options()["max_unit_bytes"],
+            "max_frame_bytes": config.max_frame_bytes,
+            "not_exported": self._not_exported,
+        }
+
+    def _welcome(self, connection: socket.socket, guest: Guest) -> None:
+        welcome = self._introduction()
+        memory = []
+        if self._exporter is not None:
+            try:
+                memory = private_descriptors(self._exporter.admit)
+            except Closed:  # the process still attaches, so that its calls learn why the member has failed
+                pass
+            except OSError as error:
+                if error.errno in (errno.EMFILE, errno.ENFILE):
+                    raise self._crowded() from error
+                welcome["not_exported"] = f"the holder cannot share it: {error}"
+        try:
+            send(connection, welcome, [self._door.fileno(), *(one.fileno() for one in memory)])
+        finally:
+            for one in memory:
+                one.close()
+
+    def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        machine = cast("KeyValueMachine", self.engine.state_machine)
+        if name == "state_hash":
+            return machine.state_hash
+        if name == "obstacle":
+            return self.engine._calls.because()
+        if name == "date_ms":
+            return machine.date_ms()
+        if name in ENGINE_VALUES:
+            return getattr(self.engine, name)
+        if name not in ENGINE_QUERIES | ENGINE_CHANGES:
+            raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not know {name}")
+        try:
+            result = getattr(self.engine, name)(*arguments, **named)
+        except (TypeError, ValueError, AttributeError) as error:
+            raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
+        return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
+
+    def _forget(self, connection: socket.socket) -> None:
+        if not self._here[0]:
+            return
+        with self._changed:
+            self._connections.pop(connection, None)
+            if (guest := self._guests.pop(connection, None)) is not None:
+                if guest.last_word is not None:
+                    self._last_words.append(guest.last_word)
+                self._reconsider()
+                if self._reason and not self._has_ended:
+                    self._leaving.append(connection)
+                    return
+        connection.close()
+
+    # ---------------------------------------------------------------------------------------------------------- the end
+
+    def _reconsider(self) -> None:
+        with self._changed:
+            if not self.closing and (reason := self._reason_to_leave()):
+                with contextlib.suppress(RuntimeError):  # the next check tries again
+                    self.hand_over(reason)
+
+    def _reopen_if_due(self) -> None:
+        if (cause := passing_failure(self.engine)) is not None and self._reopening.is_due(self.engine, cause):
+            with contextlib.suppress(RuntimeError):  # the next check tries again
+                self.hand_over(f"it has failed ({cause})")
+
+    def _reason_to_leave(self) -> str | None:
+        if not self._candidates() or (plan := self._next_plan()) is None:
+            return None
+        names = ", ".join(differences(plan.arguments, self._running.arguments))
+        return f"the attached processes have other arguments ({names})"
+
+    def _next_plan(self) -> Plan | None:
+        """A process that has not returned after a takeover may have the present arguments."""
+        plan = next_plan(self._running, list(self._guests.values()))
+        return plan if plan is not None and have_all_returned(self._claim, self._generation) else None
+
+    def _candidates(self) -> list[Guest]:
+        """The processes that could start the next keeper."""
+        return [guest for guest in self._guests.values() if guest.takes_records]
+
+    def hand_over(self, reason: str) -> None:
+        """End the member, so that an attached process has it opened again. Returns at once. Any thread.
+
+        The processes stay open and attach to the next holder, as after any takeover. One of them logs `reason`.
+
+        Raises:
+            RuntimeError: no thread could be started, and nothing has changed.
+        """
+        with self._changed:
+            if not self.closing:
+                threading.Thread(target=self._close_in_background, name="tenure-hand-over", daemon=True).start()
+                self.closing, self._reason = True, reason
+                self._changed.notify_all()
+
+    def _close_in_background(self) -> None:
+        try:
+            self.close()
+        except Timeout:
+            logger.exception("the member of %s has not stopped", self._directory.path)
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """End the member, release the claim, and then tell the attached processes, one of which takes over."""
+        with self._changed:
+            self.closing = True
+        with self._ending:
+            if self._has_ended:
+                return
+            self._entrance.wake()
+            self._acceptor.join()
+            try:
+                with contextlib.closing(self._claim), self._resources:
+                    self._entrance.close()
+                    self._endpoints.close()
+                    if graceful:
+                        self._end_sessions()
+                    self.engine.close(graceful=graceful, timeout=timeout)
+                    self._say_farewell()
+            finally:
+                self._hang_up()
+
+    def _say_farewell(self) -> None:
+        """A process that misses this opens the member as it was, and the next holder reconsiders."""
+        with self._changed:
+            plan, first = self._next_plan(), starters(self._candidates(), self._builds)
+            for connection, guest in self._guests.items():
+                if guest.requests is not None:
+                    farewell = {
+                        "plan": plan and plan.plain(),
+                        "reason": self._reason,
+                        "yields": bool(first) and not any(guest is one for one in first),
+                    }
+                    with contextlib.suppress(OSError):
+                        send(connection, farewell, flags=socket.MSG_DONTWAIT)
+
+    def _hang_up(self) -> None:
+        with self._changed:
+            self._has_ended = True
+            serving = self._connections.copy()
+        for connection in self._leaving:
+            connection.close()
+        for connection, thread in serving.items():
+            hang_up(connection)
+            thread.join()

@@ -1,0 +1,217 @@
+"""The keeper: a process that only holds a member, from the end of its first holder until no process is attached.
+
+A service that recycles its workers thus pauses once, and not with every worker. The process that starts the keeper has
+the claim on the directory. It sends the claim and the member's arguments to the keeper's standard input, a socket, and
+then attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import queue
+import signal
+import socket
+import stat
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn
+
+from tenure._process.forks import is_uwsgi_master
+from tenure._shared.descriptors import fill_standard_streams, private_pair
+from tenure._shared.directory import SharedDirectory, have_all_returned
+from tenure._shared.holder import Holder
+from tenure._shared.messages import receive, send
+from tenure._shared.succession import Plan, this_build, this_service
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._shared.descriptors import Descriptor
+    from tenure._shared.succession import Build, Guest
+
+__all__ = ["main", "start_keeper"]
+
+SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
+MOST_RECORDS = 1000  # of the log that wait for an attached process to read them
+MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
+LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
+
+
+def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> socket.socket:
+    """Start a keeper and return a connection to it, which ends if it cannot open the member.
+
+    Raises:
+        OSError: no keeper can be started.
+    """
+    python = interpreter()
+    ours, private_end = private_pair()
+    with private_end:  # gevent starts processes by a fork, which would close it
+        theirs = private_end.dup()
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
+    try:
+        process = subprocess.Popen(
+            [python, "-P", "-m", "tenure.keeper", directory.path],
+            stdin=theirs.fileno(),
+            stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
+            stderr=subprocess.DEVNULL,
+            cwd="/",
+            env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
+            start_new_session=True,
+        )
+        theirs.close()
+        if not is_uwsgi_master():  # which reaps its children itself
+            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
+                threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
+        send(ours, plan.plain(), [claim.fileno()])
+    except BaseException:
+        ours.close()
+        theirs.close()
+        raise
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return ours
+
+
+def interpreter() -> str:
+    """Return the program that runs the keeper. Raises `OSError` if there is none."""
+    if not getattr(sys, "frozen", False):
+        if Path(sys.executable or "").name.startswith("python"):
+            return sys.executable
+        if "uwsgi" in sys.modules:  # it embeds an installed Python, and gives its own path as the executable
+            name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"
+            for prefix in (sys.exec_prefix, sys.base_exec_prefix):
+                if os.access(found := Path(prefix, "bin", name), os.X_OK):
+                    return str(found)
+    raise OSError(f"{sys.executable!r} is not a Python interpreter")
+
+
+def search_path() -> str:
+    """Where this process finds modules, so that the keeper runs the same tenure."""
+    return os.pathsep.join(map(os.path.abspath, sys.path))
+
+
+class Records(logging.Handler):
+    """Collects the keeper's log records. It drops them rather than block the member."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.waiting: queue.Queue[tuple[str, int, str]] = queue.Queue(MOST_RECORDS)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with contextlib.suppress(queue.Full):
+            self.waiting.put_nowait((record.name, record.levelno, self.format(record)[:MAX_RECORD_CHARACTERS]))
+
+
+class Keeper(Holder):
+    """A holder that ends when the last process has left, or when another keeper would serve them better."""
+
+    def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
+        plan, (claim,) = receive(starter)
+        self._starter = starter
+        self._awaits_starter = True
+        self._service = this_service()
+        self._terminated_at: float | None = None
+        super().__init__(directory, claim, Plan.from_plain(plan))
+        self.serve(starter)
+
+    def _welcome(self, connection: socket.socket, guest: Guest) -> None:
+        if self.closing:
+            raise ConnectionError("the keeper is ending")
+        super()._welcome(connection, guest)
+        if connection is self._starter:
+            self._awaits_starter = False
+            if guest.build is not None:  # its files may have been replaced, but it could only start this build again
+                self._builds.add(guest.build)
+
+    def _forget(self, connection: socket.socket) -> None:
+        with self._changed:
+            if connection is self._starter:
+                self._awaits_starter = False
+            if not self.closing and not self._awaits_starter and self._guests.keys() <= {connection}:
+                # Left open until this process exits: the last `close()` returns only when the directory is free.
+                connection.detach()
+                self.closing = True
+                self._changed.notify_all()
+            super()._forget(connection)
+
+    def _candidates(self) -> list[Guest]:
+        candidates = super()._candidates()
+        if self._terminated_at is not None:  # a keeper of the ending service would hold it up again
+            candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
+        return [guest for guest in candidates if has_files(guest.build)] or candidates
+
+    def _is_of_another_service(self, guest: Guest) -> bool:
+        return guest.service not in (None, self._service)
+
+    def _reason_to_leave(self) -> str | None:
+        if self._awaits_starter:
+            return None
+        candidates = self._candidates()
+        if self._terminated_at is not None and (
+            any(map(self._is_of_another_service, candidates))
+            or time.monotonic() > self._terminated_at + LAST_REQUESTS_S
+        ):
+            return "its keeper has got SIGTERM"
+        if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
+            return "the files of its keeper were deleted"
+        is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
+        if candidates and is_obsolete and have_all_returned(self._claim, self._generation):
+            return "no attached process runs the same installation of tenure as its keeper"
+        return super()._reason_to_leave()
+
+    def run(self, records: Records) -> None:
+        """Serve until no process is attached, or until the member is handed over."""
+        threading.Thread(target=self._forward, args=(records,), name="tenure-log", daemon=True).start()
+        threading.Thread(target=self._await_signals, name="tenure-signals", daemon=True).start()
+        with self._changed:
+            self._changed.wait_for(lambda: self.closing)
+        self.close()
+
+    def _forward(self, records: Records) -> None:
+        while True:
+            record = records.waiting.get()
+            with contextlib.suppress(OSError):
+                with self._changed:
+                    ready = self._changed.wait_for(
+                        lambda: [one for one, guest in self._guests.items() if guest.takes_records]
+                    )
+                    copy = ready[0].dup()  # its own thread may close the original meanwhile
+                with copy:
+                    send(copy, record)
+
+    def _await_signals(self) -> None:
+        """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
+        engine = self.engine
+        while True:
+            if signal.sigwait(SIGNALS) == signal.SIGTERM:
+                self._terminated_at = self._terminated_at or time.monotonic()
+                self._reconsider()
+                with contextlib.suppress(TenureError):  # it does not lead, or no other member can
+                    if not self.closing and len(engine.configuration().voters) > 1:
+                        engine.transfer_leadership()
+
+
+def has_files(build: Build | None) -> bool:
+    """Whether a build is known to be still installed."""
+    return build is not None and os.access(build[1], os.F_OK)
+
+
+def main() -> NoReturn:
+    """Run the keeper. Its status is always 0: gunicorn as PID 1 reaps it, and stops on some other statuses."""
+    if len(sys.argv) != 2 or not stat.S_ISSOCK(os.fstat(0).st_mode):
+        sys.exit("tenure starts the keeper by itself. To run a member as a server, use `tenure serve`.")
+    try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+        starter = socket.socket(fileno=os.dup(0))
+        starter.setblocking(True)
+        os.close(0)
+        fill_standard_streams()
+        records = Records()
+        logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records])
+        Keeper(starter, SharedDirectory(sys.argv[1])).run(records)
+    finally:  # after an error the starter opens the member itself, and reports what is wrong
+        os._exit(0)

@@ -1,0 +1,380 @@
+"""`Link`: keeps a process attached to the member of a directory, whichever process holds it.
+
+A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the claim: a process
+that opens the store then holds the member itself, and one that has lost its holder starts the keeper. That happens
+even if no call is waiting, since the group needs its member. All stores of one directory in a process share one link,
+which reports their arguments to the holder.
+
+uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
+at once, and its callers do the thread's work.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import gc
+import logging
+import math
+import socket
+import sys
+import threading
+import time
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+from tenure._api.services import background
+from tenure._api.sessions import Session
+from tenure._core.clock import now_ns
+from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
+from tenure._shared.attachment import Attachment
+from tenure._shared.descriptors import hang_up
+from tenure._shared.directory import NO_GENERATION
+from tenure._shared.handshake import TurnedAway, is_keeper, pid_of, shake_hands
+from tenure._shared.holder import Holder
+from tenure._shared.keeper import start_keeper
+from tenure._shared.messages import send
+from tenure._shared.succession import Guest, Plan, merged, this_build, this_service
+from tenure.engine._arguments import differences
+from tenure.engine.lifecycle import LAST_CALL_S
+from tenure.errors import Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure._api.watchers import Watch
+    from tenure._shared.descriptors import Descriptor
+    from tenure._shared.directory import SharedDirectory
+    from tenure._shared.succession import Request
+
+__all__ = ["Link", "links_of_process"]
+
+logger = logging.getLogger("tenure.sharing")
+
+POLL_S = 0.005  # while another process opens or closes the member
+RETRY_S = 0.5  # after the member could not be opened
+TURNED_AWAY_S = 0.1
+YIELD_S = 2.0  # for which a process leaves a takeover to better suited ones; they may all be stopped
+HANDSHAKE_S = 120.0  # for which a caller waits for a holder's welcome; a keeper loads the data first
+
+
+class Link:
+    """One process's way to a member. Any thread.
+
+    Attributes:
+        attachment: the current one; None between two holders.
+        welcome: that of the latest holder, whose arguments the next one gets; empty before the first.
+        trouble: why the last attempt to attach or to open the member has failed.
+        delay: why the holder has not welcomed this process yet; empty if there is no holder.
+        obstacle: until when the holder's last explanation of a timeout is reused, and its text.
+        opening: whether this process is opening the member now.
+        here: the mark of the process that the link belongs to.
+        has_no_thread: whether callers must `tend` it.
+        watches: those that read a holder's memory.
+    """
+
+    def __init__(
+        self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any], request: Request
+    ) -> None:
+        """`arguments` open the member if there is none, and no `welcome` of an earlier holder."""
+        self.directory = directory
+        self.here = this_process().here
+        self.session = Session()
+        self.attachment: Attachment | None = None
+        self.welcome = welcome
+        self.trouble: Exception | None = None
+        self.obstacle = (0.0, "")
+        self.opening = False
+        self.closed = False
+        self.delay = ""
+        self.users = 0
+        self.watches: WeakKeyDictionary[Watch, None] = WeakKeyDictionary()
+        self._arguments = arguments
+        self._requests = [request]
+        self._reported: list[Request] = []
+        self._reporting = threading.RLock()
+        self._farewell: Mapping[str, Any] = {}
+        self._claims_from = 0.0
+        self._wants_keeper = bool(welcome) or is_uwsgi_master()
+        self._yields_until: float | None = None
+        self._holder: Holder | None = None
+        self._connection: socket.socket | None = None
+        self._how_to_close: dict[str, Any] = {}
+        self._tending = threading.RLock()
+        self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
+        self.has_no_thread = is_uwsgi_master()
+        if not self.has_no_thread:
+            self._thread.start()
+
+    def tend(self) -> None:
+        """Do a step of the thread's work if there is no thread. Start it once this process has become a worker."""
+        if not self.has_no_thread or not self.here[0]:
+            return
+        with self._tending:
+            if self._thread.ident is not None or self.closed:  # another caller was first
+                return
+            if not is_uwsgi_master():
+                self._mark(self.attachment)
+                self._thread.start()
+                self.has_no_thread = False
+                return
+            if self.attachment is not None and self.attachment.has_ended():
+                self._detach(self.attachment)
+            if self.attachment is None:
+                self._try_to_attach()
+
+    def add(self, request: Request) -> None:
+        """Note the arguments of one more store."""
+        self._requests.append(request)
+        self._report()
+
+    def remove(self, request: Request) -> None:
+        """The reverse of `add`."""
+        self._requests.remove(request)
+        self._report()
+
+    def _distinct_requests(self) -> list[Request]:
+        """Of equal arguments, the first store's. So a store that is opened for each request causes no message."""
+        distinct: list[Request] = []
+        for request in self._requests.copy():
+            if all(request[1] != arguments for _, arguments in distinct):
+                distinct.append(request)
+        return distinct
+
+    def _report(self) -> None:
+        """A holder of release 3757888 would take any message for the end."""
+        with self._reporting:
+            attachment, requests = self.attachment, self._distinct_requests()
+            if attachment is not None and "generation" in attachment.welcome and requests != self._reported:
+                with contextlib.suppress(OSError):  # it has ended, or has been stopped for long
+                    send(attachment.connection, requests, flags=socket.MSG_DONTWAIT)
+                    self._reported = requests
+
+    def _run(self) -> None:
+        while self.here[0]:  # a greenlet survives a fork
+            if (attachment := self.attachment) is not None:
+                attachment.follow()
+                self._detach(attachment)
+            elif self.closed:
+                break
+            else:
+                self._try_to_attach()
+        self._release()
+
+    def _try_to_attach(self) -> None:
+        try:
+            attachment = self._find_holder()
+        except Exception as error:  # noqa: BLE001 - the callers that wait report it
+            self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
+            return
+        if attachment is None:
+            time.sleep(POLL_S)
+            return
+        self._mark(None if is_uwsgi_master() else attachment)
+        self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
+        self._wants_keeper, self._farewell, self.delay = True, {}, ""
+        self._report()
+
+    def _mark(self, attachment: Attachment | None) -> None:
+        generation = None if attachment is None else attachment.welcome.get("generation", NO_GENERATION)
+        self.directory.mark_attached(generation)
+
+    def _detach(self, attachment: Attachment) -> None:
+        self._release()  # before the channels end, so that accepted writes get their replies
+        self.attachment = None
+        attachment.end()
+        self._farewell = attachment.farewell
+        self._claims_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
+        for reference in self.watches.keyrefs() if self.here[0] and not self.closed else ():
+            if (watch := reference()) is not None:
+                watch.leave()
+
+    def _note(self, trouble: Exception) -> None:
+        if self.welcome and not self.closed and str(trouble) != str(self.trouble):
+            logger.error("cannot take over the member of %s: %s", self.directory.path, trouble)
+        self.trouble = trouble
+        until = time.monotonic() + RETRY_S
+        while not self.closed and time.monotonic() < until:
+            time.sleep(POLL_S)
+
+    def _find_holder(self) -> Attachment | None:
+        """Attach to the holder, or see to it that there will be one."""
+        if (connection := self.directory.connect()) is not None:
+            return self._attach(connection, pid_of(connection))
+        self.delay = ""
+        if time.monotonic() < self._claims_from:
+            return None
+        if (claim := self.directory.claim()) is None:
+            self._yields_until = None
+            return None
+        if self._yields():
+            claim.close()
+            return None
+        if self._wants_keeper:
+            self._wants_keeper = False
+            with contextlib.closing(claim):  # if the keeper fails, the claim is free only once it has gone
+                if reason := self._farewell.get("reason"):
+                    logger.warning("the member of %s is opened again, since %s", self.directory.path, reason)
+                return self._start_keeper(claim)
+        self.opening = True
+        try:
+            self.directory.mark_attached(None if is_uwsgi_master() else NO_GENERATION)  # the holder must wait for it
+            self._holder = Holder(self.directory, claim, self._plan())
+        finally:
+            self.opening = False
+        return None
+
+    def _plan(self) -> Plan:
+        if planned := self._farewell.get("plan"):
+            return Plan.from_plain(planned)
+        if not self.welcome:
+            return Plan(self._arguments)
+        running = Plan.from_plain(self.welcome["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
+        own = merged(running, self._requests.copy())  # the former ones may name files of a release that was deleted
+        return Plan(running, own if differences(own, running) else None, refusal=self.welcome.get("refusal"))
+
+    def _yields(self) -> bool:
+        """Whether to leave the takeover to attached processes. They know the arguments that this one may lack."""
+        if self.welcome or not self.directory.has_attached():
+            return False
+        if self._yields_until is None:
+            self._yields_until = time.monotonic() + YIELD_S
+        return time.monotonic() < self._yields_until
+
+    def _start_keeper(self, claim: Descriptor) -> Attachment | None:
+        try:
+            attachment = self._attach(start_keeper(self.directory, claim, self._plan()), None)
+        except OSError as error:
+            reason = str(error)
+        else:
+            if attachment is not None or self.closed:
+                return attachment
+            reason = "it has ended"
+        logger.warning(
+            "no keeper could be started for %s, so a worker will hold the member: %s", self.directory.path, reason
+        )
+        return None
+
+    def _attach(self, connection: socket.socket, pid: int | None) -> Attachment | None:
+        """`pid` is the holder's; None for a keeper that this process is starting."""
+        self._connection = connection
+        if pid is not None and not self.delay:
+            self.delay = f"{f'process {pid}' if pid else 'another process'}, which holds the member, is busy or stopped"
+        self._reported = self._distinct_requests()
+        guest = Guest(not stays_uwsgi_master(), this_build(), this_service(), self._reported, self.session.last_word())
+        try:
+            asked_ns, limit_s = now_ns(), HANDSHAKE_S if is_uwsgi_master() else math.inf
+            attachment = Attachment(
+                connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
+            )
+            # A keeper of release 3757888 hands nothing over. It ends with the last process that counts as attached.
+            if pid and "generation" not in attachment.welcome and is_keeper(pid):
+                attachment.release_keeper()
+                self._connection = attachment.connection
+        except Exception as error:
+            connection.close()
+            if isinstance(error, TurnedAway):
+                self.delay = str(error)
+                time.sleep(TURNED_AWAY_S)
+            if isinstance(error, ConnectionError):
+                return None
+            raise
+        if self.closed:
+            hang_up(attachment.connection, socket.SHUT_WR)
+        return attachment
+
+    def _release(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        if not self.here[0]:
+            return
+        if self.closed:
+            self.directory.mark_attached(None)
+        if self._holder is not None and (self.closed or self._holder.closing):
+            try:
+                self._holder.close(**self._how_to_close)
+            except Timeout:
+                logger.exception("the member of %s has not stopped", self.directory.path)
+            self._holder = None
+            if not self.closed:  # an engine's parts refer to each other, and keep its memory while the keeper loads
+                gc.collect()
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """Detach, and end the member if this process holds it. The last process also waits for the keeper's end."""
+        self._how_to_close = {"graceful": graceful, "timeout": timeout}
+        with self._tending:
+            self.closed = True
+        limit_s = self.welcome.get("shutdown_timeout_s", 0) + LAST_CALL_S
+        if (holder := self._holder) is not None:
+            holder.closing = True
+        if self._connection is not None:
+            hang_up(self._connection, socket.SHUT_WR)
+        if self.has_no_thread:
+            if self._connection is not None and self.attachment is not None:
+                with contextlib.suppress(OSError):  # it is closed already
+                    self._connection.settimeout(limit_s)
+            self._run()
+            return
+        self._thread.join(limit_s)
+        if self._connection is not None:  # a stopped holder does not answer
+            hang_up(self._connection)
+        self._thread.join()
+
+
+class Links:
+    """The links of one process, by directory."""
+
+    def __init__(self) -> None:
+        self._here = this_process().here
+        self.lock = threading.RLock()
+        self._links: dict[tuple[int, int], Link] = {}
+        if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+            from multiprocessing.util import Finalize
+
+            # Its forked children skip `atexit`, or in newer versions forget their parent's handlers.
+            Finalize(None, self._close_unless_busy, exitpriority=-100)
+            atexit.register(self.close_all)
+
+    def acquire(
+        self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any], request: Request
+    ) -> Link:
+        """Return the link of a directory, for one more store."""
+        with self.lock:
+            link = self._links.get(directory.identity)
+            if link is None or link.closed:
+                link = self._links[directory.identity] = Link(directory, arguments, welcome, request)
+            else:
+                link.add(request)
+            link.users += 1
+            return link
+
+    def release(self, link: Link, request: Request) -> bool:
+        """Count one store less. Returns whether it was the last one, which must close the link."""
+        with self.lock:
+            link.users -= 1
+            if link.users > 0:
+                link.remove(request)
+            elif self._links.get(link.directory.identity) is link:
+                del self._links[link.directory.identity]
+            return link.users == 0
+
+    def _close_unless_busy(self) -> None:
+        if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
+            self.close_all()
+
+    def close_all(self) -> None:
+        """Detach from every member, at the end of the process."""
+        if self._here[0]:
+            background.close_all()  # in a child process, this handler can run before theirs
+            for link in list(self._links.values()):
+                link.close()
+
+
+links = PerProcess(Links)
+# Registered now, so that a forked child closes its stores after the exit handlers that it inherits.
+atexit.register(lambda: links.get().close_all())
+
+
+def links_of_process() -> Links:
+    """Return this process's links."""
+    return links.get()

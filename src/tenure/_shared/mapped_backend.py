@@ -1,0 +1,119 @@
+"""`MappedBackend`: the store of an attached process, which reads the member's memory.
+
+Under the lease a read needs nothing else; without it, a fence goes over the socket first (rule A11). A process that
+cannot map the store has no replica (rule A10).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._api.commands import left_of
+from tenure._api.watchers import Alarm, Watch
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._shared.socket_backend import SocketBackend
+from tenure._store.lease_reads import ReaderCell
+from tenure.errors import Closed
+
+if TYPE_CHECKING:
+    from tenure._shared.directory import SharedDirectory
+    from tenure._store.attached import Reader
+    from tenure.engine._arguments import MemberArguments
+
+__all__ = ["MappedBackend"]
+
+PASS_S = 0.001  # the member may answer a fence before the end of the pass in which it exports that index
+
+
+class MappedBackend(SocketBackend):
+    """One `tenure.open(..., shared=True)`. After a takeover or a fork, its next read picks up the new mapping."""
+
+    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
+        self._cell = ReaderCell()
+        self.lease_source = (None, self._cell)
+        self._watchers = PerProcess(lambda: Alarm(self._watched, self._register))
+        self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
+        super().__init__(directory, arguments, is_copy=is_copy)
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `SharedStore.close`."""
+        try:
+            super().close(graceful=graceful, timeout=timeout)
+        finally:
+            self._cell.reader = None
+
+    def _reader(self) -> Reader | None:
+        """Return the reader of a living member, if there is one now, and let the compiled reads use it."""
+        self.check()
+        reader = self._cell.reader
+        if reader is not None and reader.alive:
+            return reader
+        attachment = self.link().attachment
+        reader = None if attachment is None else attachment.lend_reader(self._cell)
+        if self.is_closed():  # by another thread, meanwhile
+            self._cell.reader = None
+        return reader if reader is not None and reader.alive else None
+
+    def _is_unmapped(self) -> bool:
+        attachment = self.link().attachment
+        return attachment is not None and not attachment.mapped
+
+    def _at(self, index: int) -> Reader | None:
+        """The holder may have changed since the fence, and a new one may still be replaying its log."""
+        reader = self._reader()
+        return reader if reader is not None and reader.wait_applied(index, PASS_S) else None
+
+    def _watched(self) -> Reader | None:
+        if self._is_unmapped():
+            raise Closed("the member has moved to a process whose memory this one cannot read: watch again")
+        welcome = self.link().welcome  # stands for the latest holder
+        if (reader := self._reader()) is not None:
+            self._missing = None
+        elif (missing := self._missing) is None or missing[0] is not welcome:
+            self._missing = (welcome, now_s())
+        elif now_s() - missing[1] > welcome["call_timeout_s"]:
+            raise Closed("the member has ended, and no process has taken over within call_timeout_s")
+        return reader
+
+    def _register(self, watch: Watch) -> None:
+        self.link().watches[watch] = None
+
+    @property
+    def watchers(self) -> Alarm:
+        """See `Backend`."""
+        return self._watchers.get()
+
+    def view(self, *, leased: bool = False) -> Reader | None:
+        """See `Backend`."""
+        reader = self._reader()
+        return None if leased and reader is not None and reader.try_lease_read() is None else reader
+
+    def fence(self, deadline: float | None) -> Reader | None:
+        """See `Backend`."""
+        reader = self.view(leased=True)
+        while reader is None and not self._is_unmapped():
+            reader = self._at(self.read_index(left_of(deadline)))
+        return reader
+
+    async def fence_async(self, deadline: float | None) -> Reader | None:
+        """See `Backend`."""
+        reader = self.view(leased=True)
+        while reader is None and not self._is_unmapped():
+            reader = self._at(await self.read_index_async(left_of(deadline)))
+        return reader
+
+    def count(self) -> int:
+        """See `Backend`. It takes a fence, since a new holder begins with an older state."""
+        reader = self.fence(None)
+        return int(self.query([b"DBSIZE"], None)) if reader is None else reader.count()
+
+    def state_hash(self) -> int:
+        """See `Backend`."""
+        reader = self._reader()
+        return int(self.ask_holder("state_hash")) if reader is None else reader.state_hash
+
+    def date_ms(self) -> int:
+        """See `Backend`."""
+        reader = self._reader()
+        return int(self.ask_holder("date_ms")) if reader is None else reader.date_ms()

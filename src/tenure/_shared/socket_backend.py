@@ -1,0 +1,322 @@
+"""`SocketBackend`: the store of an attached process, entirely over sockets.
+
+A write has a number by which the store recognises a repetition. So when the holder ends, a call sends its request again
+to the next one, until it has an outcome or its time is up. Reads are commands that the leader evaluates; they serve a
+process that cannot read the member's memory (rule A10).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.backend import Backend
+from tenure._api.codec import encode, locks
+from tenure._api.commands import outcome
+from tenure._api.repetitions import as_repetition
+from tenure._api.sessions import REPEATED_S
+from tenure._host.local_front import CALL, FENCE
+from tenure._process.clock import now_s
+from tenure._shared.channels import NOT_SENT
+from tenure._shared.link import POLL_S, links_of_process
+from tenure._shared.messages import check_plain, receive, send
+from tenure.config import check_seconds, checked_config, refuse
+from tenure.engine._arguments import IDENTITY, differences
+from tenure.engine.cluster_name import cluster_uuid
+from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
+from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from tenure._shared.attachment import Attachment
+    from tenure._shared.directory import SharedDirectory
+    from tenure._shared.link import Link
+    from tenure.engine._arguments import MemberArguments
+
+__all__ = ["SocketBackend"]
+
+logger = logging.getLogger("tenure.sharing")
+
+OPEN_S = 120.0  # for another process to load the member's data
+ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
+EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
+EXPLANATION_KEPT_S = 1.0
+LONGEST_S = 1e6  # that a socket accepts as its time limit
+ANY_FATE = "it may take effect now, later or never"
+WRITE = Call.WRITE  # looking a member up in its enum is slow
+TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
+
+
+class SocketBackend(Backend):
+    """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
+
+    may_block_a_loop = True  # the member is on this machine
+
+    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
+        """The `arguments` of a copy are those that the member once had, so they must not change it back."""
+        given = checked_plain(arguments)
+        asked = {name: value for name, value in given.items() if name in IDENTITY or not is_copy}
+        self._request = (time.time_ns(), asked)
+        self._closed = False
+        self._link = link = links_of_process().acquire(directory, given, {}, self._request)
+        try:
+            deadline = now_s() + OPEN_S
+            link.tend()
+            while link.attachment is None:
+                if (trouble := link.trouble) is not None:
+                    raise trouble
+                if link.opening:
+                    deadline = now_s() + OPEN_S
+                if now_s() > deadline:
+                    raise Timeout(f"cannot attach to {directory.path}: {link.delay or 'its holder does not answer'}")
+                time.sleep(POLL_S)
+                link.tend()
+            compare(asked, link.welcome)
+        except BaseException:
+            self.close()
+            raise
+
+    def link(self) -> Link:
+        """Return this process's link. Raises `Closed`."""
+        self.check()
+        if not self._link.here[0]:
+            links = links_of_process()
+            with links.lock:
+                if not self._link.here[0]:
+                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome, self._request)
+        if self._link.has_no_thread:
+            self._link.tend()
+        return self._link
+
+    def attachment(self, timeout_s: float | None) -> Attachment:
+        """Return the current attachment; during a takeover, wait for the next one."""
+        attempts = Attempts(self, Call.READ, timeout_s)
+        while (attachment := attempts.link.attachment) is None:
+            time.sleep(attempts.failed(Code.CLOSED))
+        return attachment
+
+    def is_closed(self) -> bool:
+        """Whether the store was closed, by its owner or at the exit of the process."""
+        return self._closed or self._link.closed
+
+    def check(self) -> None:
+        """See `Backend`."""
+        if self._closed or self._link.closed:
+            raise Closed("the store is closed")
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `SharedStore.close`."""
+        if timeout is not None:
+            check_seconds("timeout", timeout)
+        links = links_of_process()
+        with links.lock:
+            was_closed, self._closed = self._closed, True
+            is_last = not was_closed and self._link.here[0] and links.release(self._link, self._request)
+        if is_last:
+            self._link.close(graceful=graceful, timeout=timeout)
+
+    # ---------------------------------------------------------------------------------------------------------- threads
+
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`. A lock's request needs no number: a repetition finds the same holder."""
+        attempts = Attempts(self, WRITE, timeout_s)
+        _, answer = (
+            attempts.run(request) if locks.kind_of(request) else attempts.link.session.once(request, attempts.run)
+        )
+        return answer
+
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        return outcome(Attempts(self, Call.READ, timeout_s).run(encode(command))[1])
+
+    def read_index(self, timeout_s: float | None) -> int:
+        """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
+        return Attempts(self, Call.READ, timeout_s).run(b"")[0]
+
+    # ---------------------------------------------------------------------------------------------------------- asyncio
+
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
+        attempts = Attempts(self, WRITE, timeout_s)
+        if locks.kind_of(request):
+            return (await attempts.run_async(request))[1]
+        return (await attempts.link.session.once_async(request, attempts.run_async))[1]
+
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        return outcome((await Attempts(self, Call.READ, timeout_s).run_async(encode(command)))[1])
+
+    async def read_index_async(self, timeout_s: float | None) -> int:
+        """See `read_index`."""
+        return (await Attempts(self, Call.READ, timeout_s).run_async(b""))[0]
+
+    # ------------------------------------------------------------------------------------------- calls of the holder
+
+    def obstacle(self) -> str:
+        """See `Backend`."""
+        return Attempts(self, Call.READ, None)._obstacle(b"")
+
+    def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
+        """Return the answer of `Holder` to a call."""
+        attempts = Attempts(self, Call.READ, named.get("timeout"))
+        while True:
+            try:
+                return ask_once(
+                    attempts.link, (name, arguments, named), max(0.0, attempts.deadline - now_s()) + ANSWER_S
+                )
+            except Closed as error:
+                reason = str(error).encode() if attempts.link.attachment else b""
+            except OSError as error:
+                if not repeatable:
+                    raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
+                reason = b""
+            time.sleep(attempts.failed(Code.CLOSED, reason))
+
+
+def checked_plain(arguments: MemberArguments) -> dict[str, Any]:
+    """Return `arguments.plain()`, after the checks that the holder needs to compare them."""
+    given = arguments.plain()
+    if not isinstance(given.get("config", {}), dict):
+        checked_config(arguments.config)
+    if "cluster" in given:
+        cluster_uuid(given["cluster"])
+    for name, value in given.items():
+        check_plain(name, value)
+    return given
+
+
+def compare(given: Mapping[str, Any], welcome: Mapping[str, Any]) -> None:
+    """Refuse the arguments of another member, and warn of other differences."""
+    found = differences(given, welcome["arguments"])
+    there = f"in process {welcome['pid']}, which holds the member"
+    for name, difference in found.items():
+        if name in IDENTITY:
+            raise refuse(name, f"{difference} {there}. Leave the argument out, or use another directory")
+    if not found:
+        return
+    outlook = "The member is opened again with the new arguments once no process with the old ones is left"
+    if (refusal := welcome.get("refusal")) is not None and not differences(given, refusal[0]):
+        outlook = f"The member could not be opened with the new arguments: {refusal[2]}"
+    logger.warning("%s %s. %s", "; ".join(f"{name}: {text}" for name, text in found.items()), there, outlook)
+
+
+def ask_once(link: Link, call: object, timeout_s: float) -> Any:
+    connection = link.directory.connect()
+    if connection is None:
+        raise Closed("no process holds the member")
+    with connection:
+        connection.settimeout(min(timeout_s, LONGEST_S))
+        send(connection, call)
+        answer, _ = receive(connection)
+    if isinstance(answer, TenureError):
+        raise answer
+    return answer
+
+
+class Attempts:
+    """One call, which is sent until it has an outcome. An empty request is a fence.
+
+    It returns the index that the member has applied, and the answer.
+    """
+
+    __slots__ = ("_backend", "_begun", "_call", "_in_doubt", "_request", "deadline", "link")
+
+    def __init__(self, backend: SocketBackend, call: Call, timeout_s: float | None) -> None:
+        self.link = link = backend.link()
+        self._backend = backend
+        self._call = call
+        self._request = b""
+        self._in_doubt = False  # an earlier attempt may have taken effect, whatever later ones are told
+        self._begun = now_s()
+        if timeout_s is not None:
+            check_seconds("timeout", timeout_s)
+        limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
+        if limit_s <= 0:
+            raise given_up(call)
+        self.deadline = self._begun + limit_s
+
+    def run(self, request: bytes) -> tuple[int, bytes]:
+        self._request = request
+        if len(request) > self.link.welcome["max_frame_bytes"]:
+            raise self._error(Code.TOO_LARGE, b"")
+        kind = CALL if request else FENCE
+        while True:
+            attachment = self.link.attachment
+            reply = (
+                NOT_SENT
+                if attachment is None
+                else attachment.ask(kind, self._request, self.deadline, self._backend.is_closed)
+            )
+            code, index, _, answer = reply
+            if code == OK:
+                return index, answer
+            time.sleep(self.failed(code, answer))
+
+    async def run_async(self, request: bytes) -> tuple[int, bytes]:
+        self._request = request
+        if len(request) > self.link.welcome["max_frame_bytes"]:
+            raise self._error(Code.TOO_LARGE, b"")
+        kind = CALL if request else FENCE
+        while True:
+            attachment = self.link.attachment
+            reply = (
+                NOT_SENT
+                if attachment is None
+                else await attachment.ask_async(kind, self._request, self.deadline, self._backend.is_closed)
+            )
+            code, index, _, answer = reply
+            if code == OK:
+                return index, answer
+            await asyncio.sleep(self.failed(code, answer))
+
+    def failed(self, code: int, answer: bytes = b"") -> float:
+        """Return how long to wait before the next attempt, or raise the call's error."""
+        if code == Code.UNKNOWN and self._call is Call.WRITE and not self._in_doubt:
+            self._in_doubt = True
+            self._request = as_repetition(self._request)
+            if not locks.kind_of(self._request):
+                self.deadline = min(self.deadline, self._begun + REPEATED_S)
+        now = now_s()
+        if code not in TRY_AGAIN and not is_transient(code):
+            error = self._error(code, answer)
+        elif self._backend.is_closed():
+            error = Closed("the store is closed")
+        elif now >= self.deadline:
+            error = (timed_out if self._in_doubt else given_up)(self._call, self._obstacle(answer))
+        else:
+            self.link.tend()
+            return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
+        if self._in_doubt and not isinstance(error, OutcomeUnknown):
+            raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_FATE}") from error
+        raise error
+
+    def _obstacle(self, reason: bytes) -> str:
+        if self.link.trouble is not None:
+            return f"; no process can open the member: {self.link.trouble}"
+        if self.link.attachment is None:
+            return f"; {self.link.delay or 'the member is moving to another process'}"
+        if reason:
+            return f"; this process cannot connect to the member: {reason.decode()}"
+        until, text = self.link.obstacle
+        if now_s() > until:  # calls that time out together share one answer
+            try:
+                text = ask_once(self.link, ("obstacle", (), {}), EXPLAIN_S)
+            except (OSError, TenureError):
+                text = f"; process {self.link.welcome['pid']}, which holds the member, is busy or stopped"
+            self.link.obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+        return text
+
+    def _error(self, code: int, answer: bytes) -> TenureError:
+        failure, gauges = None, {}
+        if code == Code.FAILED:
+            with contextlib.suppress(OSError, TenureError):
+                if not self.link.directory.has_data():  # then the socket is gone too, and the holder cannot be asked
+                    failure = failure_name(Code.STORAGE_REMOVED)
+                status = ask_once(self.link, ("status", (), {}), ANSWER_S)
+                failure, gauges = status.failure, status.counters
+        outcomes = Outcomes({}, self.link.welcome["max_unit_bytes"], lambda: failure, lambda: gauges)
+        return outcomes.error(self._call, code, size_bytes=len(self._request), value=answer or None)

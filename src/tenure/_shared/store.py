@@ -1,0 +1,106 @@
+"""`SharedStore`: what `tenure.open(..., shared=True)` returns, the same in every process."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+from tenure._api.keyvalue import KeyValue
+from tenure._compat.pickles import pickled_as_part_of
+from tenure._shared.descriptors import fill_standard_streams
+from tenure._shared.directory import SharedDirectory
+from tenure._shared.holder import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
+from tenure._shared.mapped_backend import MappedBackend
+from tenure._store.lease_reads import LeaseReads
+from tenure.engine._arguments import MemberArguments
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Mapping
+
+    from tenure._core.read_source import ReadHandle
+
+__all__ = ["SharedStore"]
+
+NOT_SHARED = "a shared store has no `{}`, since its member may run in another process: open it without shared=True"
+
+
+class SharedEngine:
+    """The status, leadership and membership calls of `NativeEngine`, carried out by the holder."""
+
+    def __init__(self, backend: MappedBackend) -> None:
+        self._backend = backend
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ENGINE_VALUES:
+            return self._backend.ask_holder(name)
+        if name in ENGINE_QUERIES | ENGINE_CHANGES:
+            return partial(self._backend.ask_holder, name, repeatable=name in ENGINE_QUERIES)
+        raise AttributeError(NOT_SHARED.format(f"engine.{name}"))
+
+    def _read_handle(self) -> ReadHandle:
+        """The handle for `tenure_fence_from_object`. The holder's mapping is picked up first, so it need not ask."""
+        if not self._backend.is_closed():
+            self._backend.view()
+        return LeaseReads(*self._backend.lease_source)._read_handle()
+
+    def __dir__(self) -> list[str]:
+        return [*super().__dir__(), *ENGINE_VALUES, *ENGINE_QUERIES, *ENGINE_CHANGES]
+
+
+class SharedStore(Store):
+    """A store whose member runs in some process of this machine. It survives forks, and can be pickled."""
+
+    engine: Any  # a `SharedEngine`
+    _backend: MappedBackend
+
+    def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments, *, is_copy: bool = False) -> None:
+        fill_standard_streams()
+        shared = SharedDirectory(directory)
+        self._path = shared.path
+        KeyValue.__init__(self, MappedBackend(shared, arguments, is_copy=is_copy), None)
+        self.engine = SharedEngine(self._backend)
+
+    @property
+    def coordinator(self) -> Any:  # type: ignore[override]
+        """Only a store that is not shared has one."""
+        raise AttributeError(NOT_SHARED.format("coordinator"))
+
+    @property
+    def holder_pid(self) -> int:
+        """The id of the process that holds the member now, in that process's own PID namespace."""
+        return int(self._backend.attachment(None).welcome["pid"])
+
+    def _read_handle(self) -> ReadHandle:
+        return SharedEngine(self._backend)._read_handle()
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """Stop using the store. If this process holds the member, it ends here, and other processes take over."""
+        try:
+            self._end_services(timeout if graceful else 0)
+        finally:
+            self._backend.close(graceful=graceful, timeout=timeout)
+
+    def __enter__(self) -> Self:
+        self._backend.check()
+        return self
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(self, *exc_info: Any) -> None:
+        await asyncio.to_thread(self.close)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Unpickling opens the directory again. The pickle contains the member's arguments, passwords included."""
+        return reopen, (str(self._path), self._backend.link().welcome["arguments"])
+
+    def __repr__(self) -> str:
+        return f"<shared Store of {self._path}>"
+
+
+@pickled_as_part_of("tenure.coordinator.sharing.shared_store")
+def reopen(directory: str, arguments: Mapping[str, Any]) -> SharedStore:
+    return SharedStore(directory, MemberArguments.from_plain(arguments), is_copy=True)

@@ -1,0 +1,152 @@
+"""`MemberBackend`: the way to a group through a member of this process. The member's own memory is the replica."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from tenure._api.backend import Backend
+from tenure._api.codec import encode
+from tenure._api.commands import left_of, outcome
+from tenure._api.reads import as_a_read
+from tenure._api.watchers import Alarm
+from tenure.engine.group import GroupEngine
+from tenure.engine.protocol import State
+from tenure.errors import Closed, InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from tenure._core.fence import ClosableFence
+    from tenure._store.machine import KeyValueMachine
+    from tenure._store.reading import View
+    from tenure.engine.aio import AsyncEngine
+    from tenure.engine.protocol import Engine, ProposalResult
+
+__all__ = ["MemberBackend", "awaited"]
+
+
+class Dispatcher(Protocol):
+    """What this backend needs from its `Coordinator`, which documents the calls."""
+
+    engine: Engine
+    fence: ClosableFence | None
+    how: Mapping[str, Any]
+
+    def check(self) -> None: ...
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None: ...
+    def try_lease_read(self) -> int | None: ...
+    def linearizable_read(self, timeout: float | None = None) -> int: ...
+    def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult: ...
+    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult: ...
+    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult: ...
+
+
+def awaited(engine: Engine) -> AsyncEngine:
+    """Return an engine's calls for asyncio.
+
+    Raises:
+        InvalidArgument: it has none.
+    """
+    found: AsyncEngine | None = getattr(engine, "aio", None)
+    if found is None:
+        raise InvalidArgument("this engine has no calls for asyncio", field="engine")
+    return found
+
+
+class Member(NamedTuple):
+    """A coordinator, and the machine that its fences cover."""
+
+    coordinator: Dispatcher
+    machine: KeyValueMachine
+
+
+def watched_view(current: list[Member]) -> View:
+    coordinator, machine = current[0]
+    coordinator.check()
+    if coordinator.engine.state in {State.CLOSED, State.FAILED}:
+        raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
+    return machine.view
+
+
+class MemberBackend(Backend):
+    """A coordinator, and the machine that its engine applies commands to."""
+
+    def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        self._current = [Member(coordinator, machine)]  # a list, so that the watchers need not refer to this object
+        self._watchers = Alarm(partial(watched_view, self._current))
+        self.move_to(coordinator, machine)
+
+    def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""
+        self._current[0] = Member(coordinator, machine)
+        self._coordinator = coordinator
+        self.lease_source = (coordinator.fence, machine)
+
+    def check(self) -> None:
+        """See `Backend`."""
+        self._coordinator.check()
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `Backend`."""
+        self._coordinator.close(graceful=graceful, timeout=timeout)
+
+    async def close_async(self) -> None:
+        """See `Backend`."""
+        await awaited(self._coordinator.engine).close()
+        self.close()
+
+    def check_async(self) -> None:
+        """See `Backend`."""
+        awaited(self._coordinator.engine)
+
+    def obstacle(self) -> str:
+        """See `Backend`."""
+        engine = self._coordinator.engine
+        return engine._calls.because() if isinstance(engine, GroupEngine) else ""
+
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
+        return self._coordinator.dispatch_once(request, timeout=timeout_s).value or b""
+
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
+        return (await self._coordinator.dispatch_once_for_asyncio(request, timeout_s)).value or b""
+
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        with as_a_read():
+            return outcome(self._coordinator.dispatch(encode(command), timeout=timeout_s).value or b"")
+
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        coordinator = self._coordinator
+        coordinator.check()
+        with as_a_read():
+            result = await awaited(coordinator.engine).propose(encode(command), timeout=timeout_s, **coordinator.how)
+        return outcome(result.value or b"")
+
+    def fence(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        coordinator, machine = self._current[0]
+        if coordinator.try_lease_read() is None:
+            coordinator.linearizable_read(timeout=left_of(deadline))
+        return machine.view
+
+    async def fence_async(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        coordinator, machine = self._current[0]
+        if coordinator.try_lease_read() is None:
+            coordinator.check()
+            await awaited(coordinator.engine).linearizable_read(timeout=left_of(deadline))
+        return machine.view
+
+    def view(self, *, leased: bool = False) -> View | None:
+        """See `Backend`. A closed member keeps its memory."""
+        coordinator, machine = self._current[0]
+        return None if leased and coordinator.try_lease_read() is None else machine.view
+
+    @property
+    def watchers(self) -> Alarm:
+        """See `Backend`."""
+        return self._watchers

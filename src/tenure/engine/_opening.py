@@ -1,0 +1,71 @@
+"""Starts the engine that the arguments of `tenure.open` describe.
+
+It imports neither `KeyValue` nor asyncio: the keeper needs no more than this, and calls wait while it starts.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._store.machine import KeyValueMachine
+from tenure.engine.cluster_name import UNNAMED
+from tenure.engine.native import NativeEngine
+from tenure.engine.ports import free_ports
+from tenure.errors import AddressUnavailable, InvalidArgument
+
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Iterable, Sequence
+
+    from tenure.engine._arguments import MemberArguments
+    from tenure.engine.front_ends import FrontEndFactory
+
+__all__ = ["free_addresses", "open_engine"]
+
+T = TypeVar("T")
+
+ATTEMPTS = 5  # another process may take a free port before the member binds it
+
+
+def open_engine(
+    directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
+) -> NativeEngine:
+    """Start a member in this process. A sole voter leads when this returns."""
+    members = given.members
+    if members is not None and given.cluster is None:
+        raise InvalidArgument('cluster: a name that all its members share is needed: cluster="shop"', field="cluster")
+    member_id = 1 if given.member_id is None else given.member_id
+    for attempt in range(ATTEMPTS):
+        try:
+            engine = NativeEngine(
+                KeyValueMachine(),
+                directory=directory,
+                cluster_id=UNNAMED if given.cluster is None else given.cluster,
+                member_id=member_id,
+                members=free_addresses([member_id]) if members is None else members,
+                listen=given.listen,
+                redis=given.redis,
+                redis_listen=given.redis_listen,
+                redis_password=given.redis_password,
+                config=given.config,
+                front_ends=front_ends,
+            )
+            break
+        except AddressUnavailable as error:
+            if members is not None or error.address in (given.redis, given.redis_listen) or attempt == ATTEMPTS - 1:
+                raise
+    else:
+        raise AssertionError("the last attempt returns or raises")
+    try:
+        if engine.configuration().voters == (member_id,):
+            engine.wait_for_leader()
+    except BaseException:
+        engine.close(graceful=False)
+        raise
+    return engine
+
+
+def free_addresses(ids: Iterable[T]) -> dict[T, str]:
+    """Return a free loopback address for each id. Another process may take it first, so be ready to retry."""
+    wanted = list(ids)
+    return {id: f"127.0.0.1:{port}" for id, port in zip(wanted, free_ports(len(wanted)), strict=True)}
