@@ -6,8 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tenure.engine._arguments import MemberArguments
+from tenure.engine._directory.names import directory_named
 from tenure.engine._opening import open_engine
-from tenure.engine.directory_names import directory_named
 from tenure.store import Store
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from tenure.config import Config
-    from tenure.engine.front_ends import FrontEndFactory
+    from tenure.engine._network.front_ends import FrontEndFactory
 
 __all__ = ["open", "open_member"]
 

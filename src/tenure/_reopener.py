@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from tenure._process.forks import this_process
 from tenure._process.greenlets import starter
-from tenure.engine.passing_failures import Reopening, passing_failure
+from tenure.engine._runtime.passing_failures import Reopening, passing_failure
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
 

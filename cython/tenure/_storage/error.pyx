@@ -63,7 +63,7 @@ cdef object storage_exception(const StorageError* error):
 
 
 cdef object version_of(path):
-    """Describe the version that last wrote to the directory, if it is recorded: see `engine/builds.py`."""
+    """Describe the version that last wrote to the directory, if it is recorded: see `engine/_directory/version_file.py`."""
     try:
         with open(os.path.join(os.path.dirname(path), "version"), encoding="utf-8", errors="replace") as text:
             version = text.read(100).strip()

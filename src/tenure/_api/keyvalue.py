@@ -353,9 +353,7 @@ class AsyncKeyValue(AsyncServiceCalls):
 
     transactions: Transactions
 
-    def __init__(
-        self, coordinator: BackendSource, engine: object, machine: KeyValueMachine, store: KeyValue
-    ) -> None:
+    def __init__(self, coordinator: BackendSource, engine: object, machine: KeyValueMachine, store: KeyValue) -> None:
         """Only `store` is used. The other arguments remain for programs that pass them."""
         self._bind(store)
 

@@ -25,7 +25,7 @@ from tenure._bench.live import KEY_SPACE
 from tenure._bench.redis import Answers
 from tenure._bench.results import Finding, Goal, found_in_turns
 from tenure._bench.timing import in_turns, processor_seconds
-from tenure.engine.ports import reserved_ports
+from tenure.engine._network.ports import reserved_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -19,9 +19,9 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine, State
-from tenure.engine.credentials import new_secret
-from tenure.engine.memory_limit import resident_bytes
-from tenure.engine.ports import reserved_ports
+from tenure.engine._network.credentials import new_secret
+from tenure.engine._network.ports import reserved_ports
+from tenure.engine._runtime.memory_limit import resident_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable

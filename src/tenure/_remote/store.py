@@ -10,7 +10,7 @@ from tenure._api.keyvalue import AsyncKeyValue, KeyValue
 from tenure._api.reads import USE_RUN
 from tenure._remote.backend import Remote
 from tenure.config import check_seconds
-from tenure.engine.addresses import dialled
+from tenure.engine._network.addresses import dialled
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:

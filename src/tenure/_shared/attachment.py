@@ -19,7 +19,7 @@ from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
 from tenure._store.attached import Incompatible, Reader
 from tenure._version import __version__
-from tenure.engine.outcome import Code
+from tenure.engine._runtime.outcome import Code
 
 if TYPE_CHECKING:
     from collections.abc import Callable

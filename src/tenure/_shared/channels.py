@@ -26,7 +26,7 @@ from tenure._process.forks import this_process
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.signals import is_from_signal_handler
 from tenure._shared.descriptors import Descriptor, hang_up, private
-from tenure.engine.outcome import Code
+from tenure.engine._runtime.outcome import Code
 
 if TYPE_CHECKING:
     from collections.abc import Callable

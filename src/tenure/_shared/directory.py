@@ -20,7 +20,7 @@ from pathlib import Path
 from tenure._shared.descriptors import Descriptor, private
 from tenure._storage.error import owner_of
 from tenure._storage.owner import keep_owner
-from tenure.engine.roster import make_parents, sync_directory
+from tenure.engine._directory.members_file import make_parents, sync_directory
 from tenure.errors import StorageError
 
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]

@@ -31,7 +31,7 @@ from tenure._shared.succession import Guest, Plan, next_plan, starters, this_bui
 from tenure._version import __version__
 from tenure.engine._arguments import MemberArguments, differences, fields_of
 from tenure.engine._opening import open_engine
-from tenure.engine.passing_failures import Reopening, passing_failure
+from tenure.engine._runtime.passing_failures import Reopening, passing_failure
 from tenure.engine.protocol import Status
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError, Timeout
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.directory import SharedDirectory
     from tenure._store.machine import KeyValueMachine
-    from tenure.engine.front_ends import HostFacts
+    from tenure.engine._network.front_ends import HostFacts
     from tenure.engine.native import NativeEngine
 
 __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]

@@ -36,7 +36,7 @@ from tenure._shared.keeper import start_keeper
 from tenure._shared.messages import send
 from tenure._shared.succession import Guest, Plan, merged, this_build, this_service
 from tenure.engine._arguments import differences
-from tenure.engine.lifecycle import LAST_CALL_S
+from tenure.engine._runtime.lifecycle import LAST_CALL_S
 from tenure.errors import Timeout
 
 if TYPE_CHECKING:

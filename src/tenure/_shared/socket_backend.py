@@ -25,8 +25,8 @@ from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import check_plain, receive, send
 from tenure.config import check_seconds, checked_config, refuse
 from tenure.engine._arguments import IDENTITY, differences
-from tenure.engine.cluster_name import cluster_uuid
-from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._runtime.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from tenure.admin.report import MemberReport
 from tenure.admin.server import AdminServer
 from tenure.admin.tls import certificate_of
 from tenure.config import refuse
-from tenure.engine.addresses import dialled, listening, split, written
+from tenure.engine._network.addresses import dialled, listening, split, written
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:

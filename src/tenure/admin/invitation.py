@@ -7,7 +7,7 @@ from fractions import Fraction
 from typing import TYPE_CHECKING, Any
 
 from tenure.config import CREDENTIAL_FILES
-from tenure.engine import roster as rosters
+from tenure.engine._directory import members_file
 from tenure.errors import Refused
 
 if TYPE_CHECKING:
@@ -32,12 +32,12 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
     Raises:
         Refused: the directory does not record the initial configuration.
     """
-    roster = rosters.read(directory)
+    roster = members_file.read(directory)
     if roster is None:
         raise Refused("this member does not know its cluster's initial configuration")
     return {
         "cluster": cluster,
-        "roster": rosters.roster_json(roster),
+        "roster": members_file.roster_json(roster),
         "config": {
             name: str(value) if isinstance(value, Fraction) else value
             for name, value in dataclasses.asdict(config).items()

@@ -19,8 +19,8 @@ from tenure.admin.contents import count_locks
 from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.sentences import LAPSE_REASONS
-from tenure.engine.full_store import fullest
-from tenure.engine.memory_limit import limit_bytes, resident_bytes
+from tenure.engine._runtime.full_store import fullest
+from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, State, healthy
 from tenure.errors import TenureError

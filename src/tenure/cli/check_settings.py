@@ -10,10 +10,10 @@ import ipaddress
 from typing import TYPE_CHECKING, Any
 
 from tenure.cli.settings import member_tables, parse_settings
-from tenure.engine.addresses import dialled, split
-from tenure.engine.credentials import Credentials
+from tenure.engine._network.addresses import dialled, split
+from tenure.engine._network.credentials import Credentials
+from tenure.engine._network.redis_clients import MOST_IO_THREADS
 from tenure.engine.native import reached
-from tenure.engine.redis_clients import MOST_IO_THREADS
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from typing import IO, TYPE_CHECKING, Any, Self
 
 from tenure._core.clock import now_ns
 from tenure.admin.client import ask_status
-from tenure.engine.ports import reserved_ports
+from tenure.engine._network.ports import reserved_ports
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:

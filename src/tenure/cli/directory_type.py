@@ -27,7 +27,7 @@ class Directory(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Expand `~`, and refuse a URL."""
-        from tenure.engine.directory_names import directory_named, holds_member
+        from tenure.engine._directory.names import directory_named, holds_member
 
         try:
             name = directory_named(value, in_use=self._in_use or holds_member)

@@ -26,10 +26,10 @@ from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
 from tenure.admin.invitation import NOT_SHARED, invitation_of
 from tenure.cli.settings import MemberAddresses, Settings, config_table, parse_config, parse_settings
-from tenure.engine import roster as rosters
-from tenure.engine.addresses import dialled, written
-from tenure.engine.cluster_name import cluster_uuid
-from tenure.engine.conversion import is_fresh
+from tenure.engine._directory import members_file
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._network.addresses import dialled, written
 from tenure.errors import (
     AlreadyMember,
     InvalidArgument,
@@ -46,8 +46,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
+    from tenure.engine._directory.members_file import Roster
     from tenure.engine.protocol import Engine, MemberInfo
-    from tenure.engine.roster import Roster
 
 __all__ = ["Invitation", "Joiner", "invitation_json", "invite", "joining_settings"]
 
@@ -98,7 +98,7 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
         ProtocolError: it holds none.
     """
     try:
-        roster = rosters.parse_roster(answer["roster"])
+        roster = members_file.parse_roster(answer["roster"])
         told = answer["membership"]["members"]
         members = {id: MemberAddresses(peer) for id, peer in roster.addresses.items()}
         for one in told:
@@ -119,7 +119,9 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
 
 def keep(directory: Path, answer: Mapping[str, Any]) -> None:
     """Store an invitation where `recall` finds it."""
-    rosters.replace_file(directory / FILE_NAME, json.dumps({"version": FORMAT_VERSION, "invitation": answer}, indent=1))
+    members_file.replace_file(
+        directory / FILE_NAME, json.dumps({"version": FORMAT_VERSION, "invitation": answer}, indent=1)
+    )
 
 
 def recall(directory: Path) -> Mapping[str, Any] | None:

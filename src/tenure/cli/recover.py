@@ -15,7 +15,7 @@ import click
 from tenure.cli.directory_type import Directory
 
 if TYPE_CHECKING:
-    from tenure.engine.recovery import Survivor
+    from tenure.engine._directory.recovery import Survivor
 
 __all__ = ["recover"]
 
@@ -58,7 +58,7 @@ Start it, and let new members join it:
 def recover(directory: str, member_id: int | None, address: str, confirmed: bool, as_json: bool) -> None:
     """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped."""
     from tenure.admin.address import split_address
-    from tenure.engine import recovery
+    from tenure.engine._directory import recovery
     from tenure.errors import TenureError
 
     logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format="%(levelname)s %(message)s")

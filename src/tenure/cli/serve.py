@@ -300,7 +300,7 @@ class ServedMember:
         from tenure.cli.exercise import Exerciser
         from tenure.cli.join import invitation_json
         from tenure.coordinator import Coordinator
-        from tenure.engine.addresses import listening, split
+        from tenure.engine._network.addresses import listening, split
 
         self.settings = settings
         self.joiner: Joiner | None = None

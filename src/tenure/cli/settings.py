@@ -40,16 +40,16 @@ from tenure.admin.address import split_address
 from tenure.admin.server import check_token
 from tenure.cli.password_files import password_in, token_in
 from tenure.config import CREDENTIAL_FILES, Config
-from tenure.engine.addresses import written
-from tenure.engine.conversion import is_fresh
-from tenure.engine.credentials import read_private
-from tenure.engine.directory_names import directory_named, holds_member, is_literal
+from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._directory.names import directory_named, holds_member, is_literal
+from tenure.engine._network.addresses import written
+from tenure.engine._network.credentials import read_private
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from tenure.engine.roster import Roster
+    from tenure.engine._directory.members_file import Roster
 
 __all__ = [
     "MemberAddresses",

@@ -13,7 +13,7 @@ import click
 from tenure.cli.directory_type import Directory
 
 if TYPE_CHECKING:
-    from tenure.engine.first_store import Upgraded
+    from tenure.engine._directory.first_store import Upgraded
 
 __all__ = ["upgrade"]
 
@@ -45,7 +45,7 @@ def convert(directory: str, *, dry_run: bool) -> Upgraded | None:
     from rich.console import Console
     from rich.progress import Progress
 
-    from tenure.engine import first_store
+    from tenure.engine._directory import first_store
 
     console = Console(stderr=True)
     with Progress(console=console, transient=True, disable=not console.is_terminal) as bar:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Self, SupportsIndex
 
 from tenure.config import CREDENTIAL_FILES, Config
-from tenure.engine.cluster_name import UNNAMED, cluster_uuid
+from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 
 if TYPE_CHECKING:
     import uuid

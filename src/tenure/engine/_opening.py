@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from tenure._store.machine import KeyValueMachine
-from tenure.engine.cluster_name import UNNAMED
+from tenure.engine._directory.cluster_name import UNNAMED
+from tenure.engine._network.ports import free_ports
 from tenure.engine.native import NativeEngine
-from tenure.engine.ports import free_ports
 from tenure.errors import AddressUnavailable, InvalidArgument
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from tenure.engine._arguments import MemberArguments
-    from tenure.engine.front_ends import FrontEndFactory
+    from tenure.engine._network.front_ends import FrontEndFactory
 
 __all__ = ["free_addresses", "open_engine"]
 

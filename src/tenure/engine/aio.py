@@ -21,15 +21,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
-from tenure.engine.outcome import OK, Call, given_up, is_transient, timed_out
+from tenure.engine._runtime.outcome import OK, Call, given_up, is_transient, timed_out
+from tenure.engine._runtime.submissions import repetition
 from tenure.engine.protocol import ProposalResult
-from tenure.engine.submissions import repetition
 from tenure.errors import Closed, Overloaded, Timeout
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim
-    from tenure.engine.outcome import Outcome
-    from tenure.engine.submissions import Submissions
+    from tenure.engine._runtime.outcome import Outcome
+    from tenure.engine._runtime.submissions import Submissions
 
 __all__ = ["AsyncEngine"]
 

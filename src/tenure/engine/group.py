@@ -24,11 +24,11 @@ from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
 from tenure._store.native_reads import member_source
-from tenure.engine.membership import membership_of
-from tenure.engine.outcome import OK, Call, Code, failure_name, is_transient
+from tenure.engine._membership.changes import membership_of
+from tenure.engine._runtime.events import ROLES
+from tenure.engine._runtime.outcome import OK, Call, Code, failure_name, is_transient
+from tenure.engine._runtime.submissions import repetition
 from tenure.engine.protocol import Membership, Notice, ProposalResult, State, Status
-from tenure.engine.pumps import ROLES
-from tenure.engine.submissions import repetition
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from tenure._core.state_machine import NativeMachine
     from tenure._host.python.group_core import GroupCore
     from tenure.config import Config
+    from tenure.engine._runtime.events import Leadership
+    from tenure.engine._runtime.lifecycle import Lifecycle
+    from tenure.engine._runtime.outcome import Outcome
+    from tenure.engine._runtime.submissions import Submissions
     from tenure.engine.aio import AsyncEngine
-    from tenure.engine.lifecycle import Lifecycle
-    from tenure.engine.outcome import Outcome
-    from tenure.engine.pumps import Leadership
-    from tenure.engine.submissions import Submissions
     from tenure.errors import TenureError
     from tenure.machine import StateMachine
 

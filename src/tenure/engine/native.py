@@ -20,31 +20,38 @@ from tenure._host.python.machine_edge import MachineEdge
 from tenure._store.machine import KeyValueMachine
 from tenure._store.space import with_shared_addresses
 from tenure.config import Config, check_listen_address, checked_config, refuse
-from tenure.engine.addresses import dialled, is_unspecified, listening, written
-from tenure.engine.applying import ApplyPump
-from tenure.engine.builds import note_build
-from tenure.engine.certificates import certificate_notices
-from tenure.engine.cluster_name import cluster_uuid
-from tenure.engine.conversion import convert_former
-from tenure.engine.credentials import Credentials
-from tenure.engine.directory_names import directory_named
-from tenure.engine.first_release import EarlierCalls
-from tenure.engine.front_ends import HostFacts
-from tenure.engine.full_store import FullStore
-from tenure.engine.greenlets import check_threads, suited
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._directory.conversion import convert_former
+from tenure.engine._directory.members_file import make_parents
+from tenure.engine._directory.names import directory_named
+from tenure.engine._directory.version_file import note_build
+from tenure.engine._membership.changes import ASK_NS, GroupMembership, open_roster
+from tenure.engine._membership.identity_check import meet
+from tenure.engine._membership.replacement import Replacer
+from tenure.engine._membership.status import COMMANDS, MembershipStatus
+from tenure.engine._network.addresses import dialled, is_unspecified, listening, written
+from tenure.engine._network.certificates import certificate_notices
+from tenure.engine._network.credentials import Credentials
+from tenure.engine._network.front_ends import HostFacts
+from tenure.engine._network.redis_clients import RedisClients, RedisProperties
+from tenure.engine._runtime.applying import ApplyPump
+from tenure.engine._runtime.events import (
+    EVENT_FAILED,
+    EVENT_MEMBERS,
+    EVENT_MEMBERSHIP_STATUS,
+    ROLES,
+    EventPump,
+    Leadership,
+)
+from tenure.engine._runtime.first_release import EarlierCalls
+from tenure.engine._runtime.full_store import FullStore
+from tenure.engine._runtime.greenlets import check_threads, suited
+from tenure.engine._runtime.lifecycle import Lifecycle
+from tenure.engine._runtime.outcome import OK, Call, Code, Outcomes, failure_name, opening_error, stopped_by
+from tenure.engine._runtime.submissions import Submissions, check_member_id
+from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
-from tenure.engine.lifecycle import Lifecycle
-from tenure.engine.membership import ASK_NS, GroupMembership, open_roster
-from tenure.engine.membership_status import COMMANDS, MembershipStatus
-from tenure.engine.newcomers import meet
-from tenure.engine.outcome import OK, Call, Code, Outcomes, failure_name, opening_error, stopped_by
 from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
-from tenure.engine.pumps import EVENT_FAILED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS, ROLES, EventPump, Leadership
-from tenure.engine.redis_clients import RedisClients, RedisProperties
-from tenure.engine.replacement import Replacer
-from tenure.engine.roster import make_parents
-from tenure.engine.submissions import Submissions, check_member_id
-from tenure.engine.wall_clock import clock_notices
 from tenure.errors import InvalidArgument, LearnerBehind, StorageError, Timeout
 from tenure.machine import CheckedMachine
 
@@ -53,7 +60,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._host.python.group_core import GroupCore
-    from tenure.engine.front_ends import FrontEndFactory
+    from tenure.engine._network.front_ends import FrontEndFactory
     from tenure.machine import StateMachine
 
 __all__ = ["NativeEngine"]

@@ -25,8 +25,8 @@ from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure._version import __version__
-from tenure.engine import roster as rosters
-from tenure.engine.cluster_name import cluster_uuid
+from tenure.engine._directory import members_file
+from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import StorageError
 from tenure.migration.report import MigrationError
 from tenure.migration.unfinished import has_unfinished_import
@@ -158,7 +158,9 @@ def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int,
     with path.open("rb") as file:
         manifest = verify(file, str(path))
         identity = cluster_uuid(manifest.cluster if cluster is None else cluster)
-        roster = rosters.Roster(identity, voters, base_index=manifest.snapshots[0][0], groups=len(manifest.snapshots))
+        roster = members_file.Roster(
+            identity, voters, base_index=manifest.snapshots[0][0], groups=len(manifest.snapshots)
+        )
         # Members that are restored on different machines must arrive at the same group identity.
         seed = f"{manifest.id} {identity} {voters}" if len(voters) > 1 else secrets.token_hex()
         nonce = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:8]) | 1
@@ -175,7 +177,7 @@ def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int,
                 log.add_snapshot(group, index, term, voters=voters)
                 log.add(group, hard=(term, 0, index, 0, 0, nonce, 0, 0))
                 log.flush()
-            rosters.write(built, roster)
+            members_file.write(built, roster)
     return manifest
 
 
@@ -186,7 +188,7 @@ def staging(directory: Path) -> Iterator[Path]:
     It lies inside the directory, which may be a mount point. The file `identity` moves last: a member refuses a
     directory that has other files without it, so it never starts from half a restore.
     """
-    rosters.make_parents(directory.absolute() / "identity")
+    members_file.make_parents(directory.absolute() / "identity")
     if any(one.name != "lost+found" for one in directory.iterdir()):
         raise MigrationError(f"{directory} is not empty: restore into a new directory")
     built = directory / "restoring"
@@ -196,6 +198,6 @@ def staging(directory: Path) -> Iterator[Path]:
         yield built
         for file in sorted(built.iterdir(), key=lambda one: one.name == "identity"):
             file.rename(directory / file.name)
-            rosters.sync_directory(directory)
+            members_file.sync_directory(directory)
     finally:
         shutil.rmtree(built, ignore_errors=True)

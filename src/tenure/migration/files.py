@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from tenure.engine.roster import sync_directory
+from tenure.engine._directory.members_file import sync_directory
 from tenure.migration.report import MigrationError
 
 if TYPE_CHECKING:

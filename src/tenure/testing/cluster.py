@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._host.python.host_core import CAMPAIGN
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine, State
-from tenure.engine.directory_names import directory_named, holds_member
-from tenure.engine.ports import reserved_ports
+from tenure.engine._directory.names import directory_named, holds_member
+from tenure.engine._network.ports import reserved_ports
 from tenure.errors import InvalidArgument, Timeout
 from tenure.store import Store
 

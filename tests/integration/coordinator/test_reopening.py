@@ -20,8 +20,9 @@ from tests.ports import free_port
 
 import tenure
 from tenure._dev import file_faults
-from tenure.coordinator.adapter_store import StoreSpace
-from tenure.engine import State, passing_failures
+from tenure.adapters.space import StoreSpace
+from tenure.engine import State
+from tenure.engine._runtime import passing_failures
 from tenure.errors import Closed, MemberFailed, OutcomeUnknown, TenureError
 
 SMALL = tenure.Config(max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tenure._api.repetitions import as_repetition
 from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
-from tenure.coordinator.repetitions import as_repetition
 
 from .cluster import cluster, wait_until
 from .wire import Error, Status, Wire, encode

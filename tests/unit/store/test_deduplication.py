@@ -7,12 +7,12 @@ import random
 
 import pytest
 
+from tenure._api.repetitions import as_repetition
 from tenure._redis.codec import ReplyError, decode
 from tenure._redis.codec import encode as command
 from tenure._store.deduplication import encode, encode_for_client, in_line
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import HostByHand
-from tenure.coordinator.repetitions import as_repetition
 
 INCREMENT = command((b"INCR", b"n"))
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from tenure._api.repetitions import as_repetition
 from tenure._store import transaction
 from tenure._store.deduplication import encode as once
 from tenure._store.locks import GIVE_BACK, KEEP, TAKE, decode, encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import HostByHand
-from tenure.coordinator.repetitions import as_repetition
 
 FIRST_MS = 1_700_000_000_000
 

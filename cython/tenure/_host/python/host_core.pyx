@@ -528,7 +528,7 @@ cdef class HostCore(GroupCore):
             blob_release(encoded)
 
     def membership_report(self, int64_t deadline_ns) -> bytes | None:
-        """The facts for `tenure.engine.membership_status`. None: the time is up, or the member has stopped."""
+        """The facts for `tenure.engine._membership.status`. None: the time is up, or the member has stopped."""
         outcome = self.call(SUBMIT_MEMBERSHIP_STATUS, None, 0, deadline_ns)
         return None if outcome is None or outcome[0] != OK else outcome[4]
 

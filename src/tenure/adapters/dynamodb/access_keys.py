@@ -11,7 +11,7 @@ import os
 import re
 from typing import TYPE_CHECKING
 
-from tenure.engine.credentials import read_private
+from tenure.engine._network.credentials import read_private
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from tenure.adapters.dynamodb.service import Service, space_of
 from tenure.adapters.dynamodb.signature import Verifier
 from tenure.adapters.dynamodb.upkeep import Upkeep
 from tenure.config import check_listen_address
-from tenure.engine.addresses import listening, written
+from tenure.engine._network.addresses import listening, written
 from tenure.errors import AddressUnavailable
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from tenure.engine.first_store.commands import Command, Flag, Opcode, parse
-from tenure.engine.first_store.effects import Effects
+from tenure.engine._directory.first_store.commands import Command, Flag, Opcode, parse
+from tenure.engine._directory.first_store.effects import Effects
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.python.host_core import BOOK_MEMBERS, CHANGE, HostCore
-from tenure.engine import roster as rosters
-from tenure.engine.cluster_name import called
-from tenure.engine.outcome import OK, Call, Code, begun_anew
+from tenure.engine._directory import members_file
+from tenure.engine._directory.cluster_name import called
+from tenure.engine._directory.members_file import Roster, RosterEntry
+from tenure.engine._runtime.outcome import OK, Call, Code, begun_anew
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership
-from tenure.engine.roster import Roster, RosterEntry
 from tenure.errors import (
     AlreadyMember,
     ChangeInProgress,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     import uuid
     from collections.abc import Callable, Mapping, Sequence
 
-    from tenure.engine.outcome import Outcome
+    from tenure.engine._runtime.outcome import Outcome
 
 __all__ = ["GroupMembership", "membership_of", "open_roster"]
 
@@ -77,7 +77,7 @@ def open_roster(
 
     `addresses` applies only to members whose address came neither from a change nor from the member itself.
     """
-    found = rosters.read(directory)
+    found = members_file.read(directory)
     if found is None:
         found = Roster(
             cluster_id=cluster_id,
@@ -182,7 +182,7 @@ class GroupMembership:
             if self._written == self._roster:
                 return
             try:
-                rosters.write(self._directory, self._roster, sync=self._sync)
+                members_file.write(self._directory, self._roster, sync=self._sync)
             except StorageError as error:
                 logger.error(
                     "member %d cannot write its list of members: %s",
@@ -195,7 +195,7 @@ class GroupMembership:
 
     def close_for_good(self) -> None:
         """Mark the directory as unusable, because it founded a new group while its original group still exists."""
-        rosters.replace_file(Path(self._directory) / BEGUN_ANEW, f"{begun_anew()}\n", sync=self._sync)
+        members_file.replace_file(Path(self._directory) / BEGUN_ANEW, f"{begun_anew()}\n", sync=self._sync)
 
     def current(self, deadline_ns: int) -> Membership:
         """Return the configuration that this member has applied, with addresses.

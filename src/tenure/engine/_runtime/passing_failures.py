@@ -10,7 +10,7 @@ import os
 import time
 from typing import TYPE_CHECKING
 
-from tenure.engine.outcome import PASSING_FAILURES
+from tenure.engine._runtime.outcome import PASSING_FAILURES
 from tenure.engine.protocol import State
 from tenure.errors import Closed, DiskFull
 

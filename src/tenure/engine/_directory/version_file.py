@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tenure._version import __version__
-from tenure.engine.roster import replace_file
+from tenure.engine._directory.members_file import replace_file
 
 if TYPE_CHECKING:
     import os

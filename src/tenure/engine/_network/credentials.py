@@ -27,13 +27,13 @@ from tenure._net.tls import (
     secret_context,
     server_context,
 )
-from tenure.engine.certificates import expiry_of
+from tenure.engine._network.certificates import expiry_of
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:
     from tenure._host.python.host_core import HostCore
     from tenure.config import Config
-    from tenure.engine.lifecycle import Lifecycle
+    from tenure.engine._runtime.lifecycle import Lifecycle
 
 __all__ = ["Credentials", "new_secret", "read_private", "read_secrets"]
 

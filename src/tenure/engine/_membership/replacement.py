@@ -18,8 +18,8 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
-from tenure.engine.greenlets import new_thread
-from tenure.engine.membership_status import Refusal
+from tenure.engine._membership.status import Refusal
+from tenure.engine._runtime.greenlets import new_thread
 from tenure.engine.protocol import Change, MemberChange, Notice
 from tenure.errors import InvalidArgument, LearnerBehind, OutcomeUnknown, TenureError
 
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from tenure._host.python.host_core import HostCore
-    from tenure.engine.lifecycle import Lifecycle
-    from tenure.engine.membership_status import MembershipStatus
+    from tenure.engine._membership.status import MembershipStatus
+    from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.engine.protocol import Membership
 
 __all__ = ["MOST_A_DAY", "Replacer"]

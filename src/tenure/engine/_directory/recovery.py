@@ -7,7 +7,7 @@ The log and snapshots are rewritten under the new id, with the same entries at t
 differences: the first entry names this member as the founder, old membership changes become empty entries, and
 snapshots carry the new configuration. The promise bound is kept, so the member still waits out its longest promise.
 
-The old files are kept in `before-recovery`, and `exchange.py` swaps the new ones in. A crash leaves the old directory,
+The old files are kept in `before-recovery`, and `swap.py` swaps the new ones in. A crash leaves the old directory,
 the new one, or one that cannot be opened until `recover` runs again.
 """
 
@@ -27,10 +27,9 @@ from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine import exchange
-from tenure.engine import roster as rosters
-from tenure.engine.addresses import dialled, written
-from tenure.engine.roster import Roster, RosterEntry, sync_directory
+from tenure.engine._directory import members_file, swap
+from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
+from tenure.engine._network.addresses import dialled, written
 from tenure.errors import CorruptLog, ForeignCluster, InvalidArgument, StorageError
 
 if TYPE_CHECKING:
@@ -44,7 +43,7 @@ __all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
 logger = logging.getLogger("tenure.engine")
 
 BUILT = "recovered"
-COMPLETE, MOVED = exchange.COMPLETE, exchange.MOVED  # kept for programs written for earlier releases
+COMPLETE, MOVED = swap.COMPLETE, swap.MOVED  # kept for programs written for earlier releases
 KEPT = "before-recovery"
 ENTRY_NORMAL, ENTRY_FOUNDING = 0, 3
 BATCH_BYTES = 4 << 20
@@ -122,7 +121,7 @@ def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> 
 
 def pending(directory: str | os.PathLike[str]) -> bool:
     """Whether an interrupted recovery must be finished before the directory can be used."""
-    return exchange.pending(Path(directory), BUILT)
+    return swap.pending(Path(directory), BUILT)
 
 
 def survivor(directory: str | os.PathLike[str]) -> int:
@@ -201,9 +200,9 @@ def build(
         entries=(RosterEntry(member_id, address, last_index),),
         groups=max(groups) + 1,
     )
-    rosters.write(built, roster)
+    members_file.write(built, roster)
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
-    exchange.complete(folder, BUILT, KEPT, about)
+    swap.complete(folder, BUILT, KEPT, about)
 
 
 def copy_snapshots(
@@ -261,5 +260,5 @@ def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, byte
 
 def finish(folder: Path) -> Recovered:
     """Swap the new files in. The caller holds the lock."""
-    about = exchange.exchange(folder, BUILT)
+    about = swap.exchange(folder, BUILT)
     return Recovered(uuid.UUID(about["cluster_id"]), about["member_id"], about["base_index"], folder / about["kept"])

@@ -14,8 +14,15 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-from tenure.engine.memory_limit import Room
-from tenure.engine.outcome import Code, command_raised, directory_removed, failure_name, log_is_newer, state_diverged
+from tenure.engine._runtime.memory_limit import Room
+from tenure.engine._runtime.outcome import (
+    Code,
+    command_raised,
+    directory_removed,
+    failure_name,
+    log_is_newer,
+    state_diverged,
+)
 from tenure.engine.protocol import State
 
 if TYPE_CHECKING:
@@ -23,7 +30,7 @@ if TYPE_CHECKING:
 
     from tenure._host.python.group_core import GroupCore
     from tenure._host.python.host_core import HostCore
-    from tenure.engine.lifecycle import Lifecycle
+    from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.errors import MemberFailed
 
 __all__ = [

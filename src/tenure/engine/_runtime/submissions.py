@@ -11,17 +11,17 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure.config import check_seconds, refuse
-from tenure.engine.lifecycle import LAST_CALL_S
-from tenure.engine.outcome import Code, timed_out
+from tenure.engine._runtime.lifecycle import LAST_CALL_S
+from tenure.engine._runtime.outcome import Code, timed_out
 from tenure.errors import NotLeader, Overloaded, ProposalRefused, Timeout
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim, CompletionInbox
     from tenure._host.python.group_core import GroupCore
     from tenure.config import Config
-    from tenure.engine.lifecycle import Lifecycle
-    from tenure.engine.membership import GroupMembership
-    from tenure.engine.outcome import Call, Outcome, Outcomes
+    from tenure.engine._membership.changes import GroupMembership
+    from tenure.engine._runtime.lifecycle import Lifecycle
+    from tenure.engine._runtime.outcome import Call, Outcome, Outcomes
     from tenure.errors import TenureError
 
 __all__ = ["Submissions", "check_member_id", "repetition"]

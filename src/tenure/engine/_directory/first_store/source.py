@@ -20,14 +20,14 @@ from tenure._storage.inspection import LogReader
 from tenure._storage.records import HardState
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import crc32c
-from tenure.engine import roster as rosters
+from tenure.engine._directory import members_file
 from tenure.errors import CorruptLog, OlderFormat, StorageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._storage.records import Entry, Snapshot
-    from tenure.engine.roster import Roster
+    from tenure.engine._directory.members_file import Roster
 
 __all__ = ["Source", "belongs_to_store", "is_first", "owner_of", "read"]
 
@@ -118,10 +118,10 @@ def read(folder: Path) -> Source:
         StorageError: the directory is damaged, and the first release would refuse it too.
     """
     identity = (folder / "identity").read_bytes()[:IDENTITY_BYTES]
-    roster = rosters.read(folder)
+    roster = members_file.read(folder)
     if roster is None:
         raise StorageError(
-            f"{folder / rosters.FILE_NAME} is missing, so the group's members are unknown", path=str(folder)
+            f"{folder / members_file.FILE_NAME} is missing, so the group's members are unknown", path=str(folder)
         )
     with tempfile.TemporaryDirectory(prefix="tenure-") as name:
         links = Path(name)

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_listen_address, refuse
-from tenure.engine.addresses import dialled, is_unspecified, listening, written
+from tenure.engine._network.addresses import dialled, is_unspecified, listening, written
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._redis.connections.edge import RedisFrontEnd
-    from tenure.engine.front_ends import HostFacts
+    from tenure.engine._network.front_ends import HostFacts
 
 __all__ = ["RedisClients", "RedisProperties"]
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from tenure.engine.membership_status import Handshake, read_report
+from tenure.engine._membership.status import Handshake, read_report
 from tenure.errors import InvalidArgument, OtherGroup
 
 if TYPE_CHECKING:

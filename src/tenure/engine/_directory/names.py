@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tenure.config import refuse
-from tenure.engine.conversion import is_fresh
+from tenure.engine._directory.conversion import is_fresh
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from tenure.engine.addresses import written
+from tenure.engine._network.addresses import written
 from tenure.engine.protocol import Notice
 from tenure.errors import Refused, TenureError
 

@@ -17,7 +17,7 @@ import shutil
 from typing import TYPE_CHECKING, Any
 
 from tenure._storage.owner import keep_owner
-from tenure.engine.roster import replace_file, sync_directory
+from tenure.engine._directory.members_file import replace_file, sync_directory
 
 if TYPE_CHECKING:
     from collections.abc import Callable

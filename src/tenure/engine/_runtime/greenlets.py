@@ -20,14 +20,14 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._process.greenlets import gevent_monkey
-from tenure.engine.outcome import Code
+from tenure.engine._runtime.outcome import Code
 from tenure.errors import InvalidArgument, Overloaded
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._host.python.group_core import GroupCore
-    from tenure.engine.outcome import Outcome
+    from tenure.engine._runtime.outcome import Outcome
 
 __all__ = ["PatchedCore", "check_threads", "new_thread", "suited"]
 

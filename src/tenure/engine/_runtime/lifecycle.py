@@ -23,14 +23,14 @@ from typing import TYPE_CHECKING
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
 from tenure.config import check_seconds
-from tenure.engine.greenlets import new_thread
+from tenure.engine._runtime.greenlets import new_thread
 from tenure.errors import Closed, ForkedProcess, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._host.python.host_core import HostCore
-    from tenure.engine.greenlets import Thread
+    from tenure.engine._runtime.greenlets import Thread
     from tenure.errors import TenureError
 
 __all__ = ["LAST_CALL_S", "Lifecycle"]

@@ -11,16 +11,16 @@ import hashlib
 from typing import TYPE_CHECKING
 
 from tenure._raft.membership_status import founding_payload
-from tenure.engine.first_store.commands import parse
-from tenure.engine.first_store.effects import entry as effects_entry
+from tenure.engine._directory.first_store.commands import parse
+from tenure.engine._directory.first_store.effects import entry as effects_entry
 from tenure.errors import StorageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from tenure._storage.records import Entry
-    from tenure.engine.first_store.source import Source
-    from tenure.engine.first_store.state import FirstStore
+    from tenure.engine._directory.first_store.source import Source
+    from tenure.engine._directory.first_store.state import FirstStore
 
 __all__ = ["NORMAL", "NewEntry", "group_nonce", "has_commands", "translated", "with_founders"]
 

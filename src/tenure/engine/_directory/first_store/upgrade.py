@@ -1,7 +1,7 @@
 """Converts a stopped member's data directory from the first store's format, in place.
 
 The new files are built and synced in `upgraded` before any old file moves, so a crash until then leaves the old
-directory. `exchange.py` then swaps them in. The next call of `upgrade` resumes an interrupted swap. The old files are
+directory. `swap.py` then swaps them in. The next call of `upgrade` resumes an interrupted swap. The old files are
 kept until an operator removes them.
 """
 
@@ -18,21 +18,26 @@ from typing import TYPE_CHECKING, Any
 from tenure._storage.directory import DirectoryLock
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine import exchange
-from tenure.engine import roster as rosters
-from tenure.engine.first_store import source as sources
-from tenure.engine.first_store.effects import dump
-from tenure.engine.first_store.source import Source, belongs_to_store, is_first
-from tenure.engine.first_store.state import FirstStore, is_dump
-from tenure.engine.first_store.translation import NORMAL, group_nonce, has_commands, translated, with_founders
-from tenure.engine.roster import sync_directory
+from tenure.engine._directory import members_file, swap
+from tenure.engine._directory.first_store import source as sources
+from tenure.engine._directory.first_store.effects import dump
+from tenure.engine._directory.first_store.source import Source, belongs_to_store, is_first
+from tenure.engine._directory.first_store.state import FirstStore, is_dump
+from tenure.engine._directory.first_store.translation import (
+    NORMAL,
+    group_nonce,
+    has_commands,
+    translated,
+    with_founders,
+)
+from tenure.engine._directory.members_file import sync_directory
 from tenure.errors import DiskFull, ForeignCluster, StorageError
 
 if TYPE_CHECKING:
     import os
     from collections.abc import Callable, Iterator
 
-    from tenure.engine.first_store.translation import NewEntry
+    from tenure.engine._directory.first_store.translation import NewEntry
 
     Progress = Callable[[int, int], None]  # entries done, and their total
 
@@ -75,7 +80,7 @@ class Translation:
 
 def pending(directory: str | os.PathLike[str]) -> bool:
     """Whether an interrupted conversion must be finished before the directory can be used."""
-    return exchange.pending(Path(directory), BUILT)
+    return swap.pending(Path(directory), BUILT)
 
 
 def upgrade(
@@ -107,7 +112,7 @@ def upgrade(
             return None
         with DirectoryLock(folder):
             if pending(folder):
-                about = exchange.told(folder, BUILT)
+                about = swap.told(folder, BUILT)
                 check_owner(folder, owner, uuid.UUID(about["cluster_id"]).bytes, about["member_id"])
                 return described(about, None) if dry_run else finish(folder)
             if not is_first(folder):
@@ -143,7 +148,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
     remove_built(folder)
     try:
         build(translation, folder / BUILT, progress)
-        exchange.complete(folder, BUILT, KEPT, outcome(translation))
+        swap.complete(folder, BUILT, KEPT, outcome(translation))
         sync_directory(folder)
     except BaseException as error:
         with contextlib.suppress(OSError):
@@ -166,7 +171,7 @@ def remove_built(folder: Path) -> None:
 
 def finish(folder: Path) -> Upgraded:
     """Swap the new files in. The caller holds the lock."""
-    about = exchange.exchange(folder, BUILT, belongs_to_store)
+    about = swap.exchange(folder, BUILT, belongs_to_store)
     return described(about, folder / about["kept"])
 
 
@@ -237,7 +242,7 @@ def build(translation: Translation, built: Path, progress: Progress) -> None:
             progress(done, len(source.entries))
         log.flush()
         log.identify(source.member_id, source.starts)
-    rosters.write(built, source.roster)
+    members_file.write(built, source.roster)
 
 
 def copy_snapshot(translation: Translation, into: SnapshotFolder) -> None:

@@ -11,9 +11,8 @@ import ipaddress
 import socket
 
 from tenure.config import refuse
-from tenure.engine.ports import free_ports  # earlier releases defined it here
 
-__all__ = ["dialled", "free_ports", "is_unspecified", "listening", "written"]
+__all__ = ["dialled", "is_unspecified", "listening", "written"]
 
 MOST_NAME_CHARACTERS = 253
 

@@ -12,6 +12,6 @@ converted independently, and all arrive at the same entries, indexes and terms.
     upgrade.py       the new directory, and how it takes the old one's place
 """
 
-from tenure.engine.first_store.upgrade import KEPT, Upgraded, is_first, pending, upgrade
+from tenure.engine._directory.first_store.upgrade import KEPT, Upgraded, is_first, pending, upgrade
 
 __all__ = ["KEPT", "Upgraded", "is_first", "pending", "upgrade"]

@@ -27,7 +27,7 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
     """
     if not (Path(directory) / BUILT).exists() and not is_former(directory):
         return
-    from tenure.engine import first_store  # rarely needed
+    from tenure.engine._directory import first_store  # rarely needed
 
     logger.warning("%s was written by the first version of tenure: it is being converted", directory)
     made = first_store.upgrade(directory, owner=(cluster_id, member_id))

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim, CompletionInbox
-    from tenure.engine.outcome import Call, Outcome
-    from tenure.engine.submissions import Submissions
+    from tenure.engine._runtime.outcome import Call, Outcome
+    from tenure.engine._runtime.submissions import Submissions
     from tenure.errors import TenureError
 
 __all__ = ["EarlierCalls"]

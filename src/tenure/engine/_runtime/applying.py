@@ -13,8 +13,8 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
-from tenure.engine.outcome import Code
-from tenure.engine.pumps import slice_end_ns
+from tenure.engine._runtime.events import slice_end_ns
+from tenure.engine._runtime.outcome import Code
 from tenure.errors import Refused
 from tenure.machine import Command, refusal_to_bytes
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from tenure._host.python.machine_edge import MachineEdge
-    from tenure.engine.lifecycle import Lifecycle
+    from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.machine import Answer, CheckedMachine
 
     Entry = tuple[int, int, int, bytes | None]  # index, term, kind, command

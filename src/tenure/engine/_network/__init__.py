@@ -1,0 +1,1 @@
+"""Addresses, credentials, and the front ends that clients connect to."""

@@ -1,0 +1,1 @@
+"""A running engine: its calls, its threads, its warnings and its end."""
