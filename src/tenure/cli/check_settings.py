@@ -10,10 +10,10 @@ import ipaddress
 from typing import TYPE_CHECKING, Any
 
 from tenure.cli.settings import member_tables, parse_settings
+from tenure.engine._membership.placement import member_addresses
 from tenure.engine._network.addresses import dialled, split
 from tenure.engine._network.credentials import Credentials
 from tenure.engine._network.redis_clients import MOST_IO_THREADS
-from tenure.engine.native import reached
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def check_group(settings: Settings) -> None:
     """Check the list of members."""
     owners: dict[tuple[str, int], int] = {}
     peers = {id: one.peer for id, one in settings.members.items()}
-    for id, address in reached(peers, insecure=settings.config.insecure).items():
+    for id, address in member_addresses(peers, insecure=settings.config.insecure).items():
         if address[1] and owners.setdefault(address, id) != id:
             raise InvalidArgument(f"members.{id}.peer: member {owners[address]} has the same address", field="members")
     if all(one.learner for one in settings.members.values()):

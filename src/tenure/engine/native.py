@@ -17,19 +17,18 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._core.state_machine import NativeMachine
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
-from tenure._store.machine import KeyValueMachine
-from tenure._store.space import with_shared_addresses
-from tenure.config import Config, check_listen_address, checked_config, refuse
+from tenure.config import Config, checked_config, refuse
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import convert_former
 from tenure.engine._directory.members_file import make_parents
 from tenure.engine._directory.names import directory_named
 from tenure.engine._directory.version_file import note_build
 from tenure.engine._membership.changes import ASK_NS, GroupMembership, open_roster
-from tenure.engine._membership.identity_check import meet
+from tenure.engine._membership.placement import checked_placement
 from tenure.engine._membership.replacement import Replacer
 from tenure.engine._membership.status import COMMANDS, MembershipStatus
-from tenure.engine._network.addresses import dialled, is_unspecified, listening, written
+from tenure.engine._membership.steps import carry_out
+from tenure.engine._network.addresses import is_unspecified, written
 from tenure.engine._network.certificates import certificate_notices
 from tenure.engine._network.credentials import Credentials
 from tenure.engine._network.front_ends import HostFacts
@@ -47,27 +46,28 @@ from tenure.engine._runtime.first_release import EarlierCalls
 from tenure.engine._runtime.full_store import FullStore
 from tenure.engine._runtime.greenlets import check_threads, suited
 from tenure.engine._runtime.lifecycle import Lifecycle
-from tenure.engine._runtime.outcome import OK, Call, Code, Outcomes, failure_name, opening_error, stopped_by
+from tenure.engine._runtime.machines import checked_machines
+from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, opening_error, stopped_by
 from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
-from tenure.errors import InvalidArgument, LearnerBehind, StorageError, Timeout
-from tenure.machine import CheckedMachine
+from tenure.errors import InvalidArgument, StorageError, Timeout
 
 if TYPE_CHECKING:
     import uuid
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._host.python.group_core import GroupCore
+    from tenure.engine._directory.members_file import Roster
+    from tenure.engine._membership.placement import Placement
     from tenure.engine._network.front_ends import FrontEndFactory
-    from tenure.machine import StateMachine
+    from tenure.engine._runtime.machines import Machines
+    from tenure.machine import CheckedMachine, StateMachine
 
 __all__ = ["NativeEngine"]
 
 logger = logging.getLogger("tenure.engine")
-
-MOST_GROUPS = 1024
 
 
 class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
@@ -125,56 +125,49 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         """
         check_threads()
         config = checked_config(config)
-        directory = os.path.abspath(directory_named(directory))  # noqa: PTH100 - the working directory may change
-        addresses = reached(members, insecure=config.insecure)
-        check_member_id("member_id", member_id)
-        if member_id not in addresses:
-            raise refuse("members", f"this member, {member_id}, is not among them")
-        if not set(learners) < set(addresses):
-            raise refuse("learners", "must be some, but not all, of the members")
-        began = sorted(set(addresses) - set(learners)) if bootstrap is None else sorted(set(bootstrap))
-        if not began or set(began) & set(learners) or not set(map(partial(check_member_id, "bootstrap"), began)):
-            raise refuse("bootstrap", "must be ids of voters, at least one")
-        place = listening("members", members[member_id]) if listen is None else listening("listen", listen)
-        check_listen_address(
-            place[0],
-            insecure=config.insecure,
-            lacking=() if config.members_are_known else ("a secret_file (`tenure secret` makes one)",),
+        self._directory = os.path.abspath(directory_named(directory))  # noqa: PTH100 - the working directory may change
+        placement = checked_placement(
+            member_id, members, learners=learners, bootstrap=bootstrap, listen=listen, config=config
         )
-        machine = None if isinstance(state_machine, NativeMachine) else CheckedMachine(state_machine)
-        if machine is not None and machine.lacks is not None:
-            logger.warning("member %d takes no snapshots: %s has no method %s", member_id, machine.name, machine.lacks)
-        further = further_machines(groups, state_machine)
-        if isinstance(state_machine, KeyValueMachine):
-            load_request_languages()
-        options = config.options()
-        options["dumps"] = machine is not None and machine.dumps
-        if is_unspecified(addresses[member_id][0]):  # only reachable locally, so peers use their own settings
-            options["tells_address"] = False
-        if config.fsync == "never":
-            logger.warning('member %d runs with fsync="never": a power cut loses acknowledged writes', member_id)
+        machines = checked_machines(state_machine, groups, member_id)
         self._credentials = credentials = Credentials(config)
         self._redis = RedisClients(redis, redis_listen, redis_password, io_threads)
-        facts = HostFacts(state_machine, config, cluster_id, member_id, addresses[member_id][0], credentials.clients)
+        facts = HostFacts(state_machine, config, cluster_id, member_id, placement.host, credentials.clients)
         # Members address each other's front ends by position, so the first one stays first.
         factories: list[FrontEndFactory] = [self._redis, *front_ends]
         fronts = tuple(front for make in factories if (front := make(facts)) is not None)
         identity = cluster_uuid(cluster_id)
         self._cluster = cluster_id if isinstance(cluster_id, str) else str(identity)
-        self._directory = directory
+
+        core, roster = self._open(identity, placement, machines, config, fronts)
+        edge = None if machines.in_python is None else MachineEdge(core)
+        events = self._assemble(suited(core), roster, machines, config)
+        self._start(events, edge, machines.in_python)
+
+    def _open(
+        self, identity: uuid.UUID, placement: Placement, machines: Machines, config: Config, fronts: tuple[Any, ...]
+    ) -> tuple[HostCore, Roster]:
+        """Open the directory and the sockets. No thread runs yet."""
+        directory, member_id, addresses = self._directory, placement.member_id, placement.addresses
+        options = config.options()
+        options["dumps"] = machines.in_python is not None and machines.in_python.dumps
+        if is_unspecified(placement.host):  # only reachable locally, so peers use their own settings
+            options["tells_address"] = False
+        if config.fsync == "never":
+            logger.warning('member %d runs with fsync="never": a power cut loses acknowledged writes', member_id)
         make_parents(directory)
         convert_former(directory, identity.bytes, member_id)
         roster = open_roster(
             directory,
             identity,
             {id: written(*address) for id, address in addresses.items() if address[1]},
-            bootstrap=began,
-            learners=learners,
-            groups=groups,
+            bootstrap=placement.bootstrap,
+            learners=placement.learners,
+            groups=1 + len(machines.further),
         )
         try:
             core = HostCore(
-                state_machine if isinstance(state_machine, NativeMachine) else None,
+                machines.first if isinstance(machines.first, NativeMachine) else None,
                 directory=directory,
                 cluster_id=identity.bytes,
                 member_id=member_id,
@@ -183,30 +176,34 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
                 learners=roster.base_learners,
                 base_index=roster.base_index,
                 roster=[(one.id, one.index, one.start, (one.address or "").encode()) for one in roster.entries],
-                listen=(place[0].encode(), place[1]),
+                listen=(placement.listen[0].encode(), placement.listen[1]),
                 options=options,
-                members_tls=credentials.members,
+                members_tls=self._credentials.members,
                 fronts=fronts,
-                further=further,
+                further=machines.further,
             )
         except CoreError as failure:
             raise opening_error(failure) from failure
         except ValueError as failure:  # more members than a group can have
             raise InvalidArgument(f"members: {failure}", field="members") from failure
-        edge = None if machine is None else MachineEdge(core)
-        core = suited(core)
+        return core, roster
+
+    def _assemble(self, core: HostCore, roster: Roster, machines: Machines, config: Config) -> EventPump:
+        """Make the Python side of the host, and of its member in each group."""
+        self._host = core
         self._port = core.port
+        sync = config.fsync != "never"
         self._group = group = GroupMembership(
-            core, directory, roster, sync=config.fsync != "never", settle_s=config.election_timeout_s
+            core, self._directory, roster, sync=sync, settle_s=config.election_timeout_s
         )
         group.keep()
-        note_build(directory, sync=config.fsync != "never")
+        note_build(self._directory, sync=sync)
         lifecycle = Lifecycle(core, config.shutdown_timeout_s)
-        self._membership_status = MembershipStatus(core, lambda: group.addresses.get(core.member_id))
+        self._membership_status = status = MembershipStatus(core, lambda: group.addresses.get(core.member_id))
         self._replacer = Replacer(
             core,
             lifecycle,
-            self._membership_status,
+            status,
             lambda: group.current(time.monotonic_ns() + ASK_NS),
             without_owning(self._change_members),
             by_itself=config.replace_lost_members,
@@ -214,36 +211,35 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         others = [suited(one) for one in core.further]
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
         self._at_failure: list[Callable[[], None]] = []
-        follow = following(group, self._membership_status, self._replacer, self._at_failure)
-        explain = partial(self._redis.explain, self._membership_status.because)
-        self._full_store = FullStore(member_id, (state_machine, *further))
+        follow = following(group, status, self._replacer, self._at_failure)
+        explain = partial(self._redis.explain, status.because)
+        self._full_store = FullStore(core.member_id, (machines.first, *machines.further))
         events = EventPump(core, lifecycle, follow, further=losses, explain=explain, check=self._full_store.check)
-
-        most_bytes = config.options()["max_unit_bytes"] if machine is None else config.max_message_bytes
+        max_bytes = config.options()["max_unit_bytes"] if machines.in_python is None else config.max_message_bytes
 
         def member(core: GroupCore, events: Leadership) -> dict[str, Any]:
             outcomes = Outcomes(
-                group.addresses,
-                most_bytes,
-                lambda: failure_name(core.gauges()["failed"]),
-                core.gauges,
-                self._membership_status.because,
+                group.addresses, max_bytes, lambda: failure_name(core.gauges()["failed"]), core.gauges, status.because
             )
             calls = Submissions(core, lifecycle, group, outcomes, config)
             known = {"lifecycle": lifecycle, "config": config, "addresses": group.addresses}
             return known | {"calls": calls, "events": events}
 
-        super().__init__(core, state_machine, **member(core, events))
-        self._host = core
+        super().__init__(core, machines.first, **member(core, events))
         self._further = tuple(
             GroupEngine(one, store, keeps=self._calls, **member(one, loss))
-            for one, store, loss in zip(others, further, losses, strict=True)
+            for one, store, loss in zip(others, machines.further, losses, strict=True)
         )
+        return events
+
+    def _start(self, events: EventPump, edge: MachineEdge | None, machine: CheckedMachine | None) -> None:
+        """Start the host's threads, and those in Python."""
         try:
-            core.start()
+            self._host.start()
             self._run(events, None if edge is None or machine is None else self._begin(edge, machine))
-            if credentials.can_change:
-                self._lifecycle.pump("tenure-credentials", partial(credentials.follow, core, self._lifecycle))
+            if self._credentials.can_change:
+                follow = partial(self._credentials.follow, self._host, self._lifecycle)
+                self._lifecycle.pump("tenure-credentials", follow)
         except BaseException:  # Ctrl-C, or out of threads: the caller gets no object to close
             with contextlib.suppress(Timeout):
                 self._lifecycle.close(graceful=False)
@@ -427,46 +423,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     ) -> Membership:
         self._calls.check()
         self._membership_status.check_belongs()
-        numeric_changes = [
-            MemberChange(
-                one.change,
-                check_member_id("id", one.id),
-                None if one.address is None else self._dialled(one.address),
-            )
-            for one in changes
-        ]
-        deadline_ns = self._calls.deadline_ns(timeout)
-        how = (self._calls.call, partial(self._calls.error, Call.WRITE), self._calls.pause, deadline_ns)
-        if meet_first and self.state is State.LEADER:  # elsewhere the core refuses
-            for one in self._group.strangers(numeric_changes, deadline_ns):
-                meet(self._host, one.id, one.address or "", self._calls.pause, deadline_ns)
-        newcomers = self._group.newcomers(numeric_changes, deadline_ns)
-        if newcomers:
-            self._group.change(newcomers, *how)
-        numeric_changes = [
-            MemberChange(Change.PROMOTE, one.id) if one.change is Change.ADD_VOTER else one for one in numeric_changes
-        ]
-        adds_voter = any(one.change is Change.ADD_VOTER for one in changes)
-        # A plain promotion waits too, but only until the leader must have heard from every learner that runs.
-        give_up_ns = time.monotonic_ns() + round(self._config.election_timeout_s * 1e9)
-        behind: LearnerBehind | None = None
-        while behind is None or not 0 <= deadline_ns <= time.monotonic_ns():
-            try:
-                return self._group.change(numeric_changes, *how)
-            except LearnerBehind as error:
-                if not adds_voter and time.monotonic_ns() > give_up_ns:
-                    raise
-                behind = error
-                self._calls.pause(deadline_ns)
-            except Timeout:  # from the membership query before the change
-                if behind is None:
-                    raise
-        raise LearnerBehind(
-            f"member {behind.id} is a learner, but has not caught up in time: repeat the call to continue", id=behind.id
-        ) from behind
-
-    def _dialled(self, address: str) -> str:
-        return written(*dialled("address", address, insecure=self._config.insecure))
+        # elsewhere than at the leader, the core refuses
+        meet_first = meet_first and self.state is State.LEADER
+        return carry_out(changes, self._host, self._group, self._calls, self._config, timeout, meet_first=meet_first)
 
     # --------------------------------------------------------------------------------------------------------- end
 
@@ -526,32 +485,3 @@ def call_once(functions: list[Callable[[], None]]) -> None:
     except IndexError:
         return
     function()
-
-
-def load_request_languages() -> None:
-    """A leader must understand every request of another member, even if its own program never makes one like it."""
-    import tenure._redis.codec
-    import tenure._store.deduplication
-    import tenure._store.locks
-    import tenure._store.transaction  # noqa: F401 - importing a language registers it with the store
-
-
-def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
-    """Create the state machines of the groups after the first."""
-    if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
-        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
-    if groups > 1 and not isinstance(state_machine, KeyValueMachine):
-        raise refuse("groups", "several groups need the native key-value store")
-    try:
-        return with_shared_addresses(KeyValueMachine, groups - 1)
-    except MemoryError:
-        raise MemoryError(
-            f"no memory for {groups} groups: each needs 256 MiB of addresses; use fewer groups, or raise `ulimit -v`"
-        ) from None
-
-
-def reached(members: Mapping[int, str], *, insecure: bool) -> dict[int, tuple[str, int]]:
-    """Where others reach every member, by id: host and port."""
-    if not members or not hasattr(members, "items"):
-        raise refuse("members", 'are needed by id: {1: "host:port"}')
-    return {check_member_id("members", id): dialled("members", text, insecure=insecure) for id, text in members.items()}

@@ -1,0 +1,67 @@
+"""`Placement`: the checked arguments that say who the members are, and where this one listens."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure.config import check_listen_address, refuse
+from tenure.engine._network.addresses import dialled, listening
+from tenure.engine._runtime.submissions import check_member_id
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from tenure.config import Config
+
+__all__ = ["Placement", "checked_placement", "member_addresses"]
+
+
+class Placement(NamedTuple):
+    """`NativeEngine` documents the fields. An address is a host and a port."""
+
+    member_id: int
+    addresses: dict[int, tuple[str, int]]
+    bootstrap: list[int]
+    learners: Sequence[int]
+    listen: tuple[str, int]
+
+    @property
+    def host(self) -> str:
+        """The host under which the others reach this member."""
+        return self.addresses[self.member_id][0]
+
+
+def member_addresses(members: Mapping[int, str], *, insecure: bool) -> dict[int, tuple[str, int]]:
+    """Where others reach every member, by id."""
+    if not members or not hasattr(members, "items"):
+        raise refuse("members", 'are needed by id: {1: "host:port"}')
+    return {check_member_id("members", id): dialled("members", text, insecure=insecure) for id, text in members.items()}
+
+
+def checked_placement(
+    member_id: int,
+    members: Mapping[int, str],
+    *,
+    learners: Sequence[int],
+    bootstrap: Sequence[int] | None,
+    listen: str | None,
+    config: Config,
+) -> Placement:
+    """Raises `InvalidArgument`, which names the argument."""
+    addresses = member_addresses(members, insecure=config.insecure)
+    check_member_id("member_id", member_id)
+    if member_id not in addresses:
+        raise refuse("members", f"this member, {member_id}, is not among them")
+    if not set(learners) < set(addresses):
+        raise refuse("learners", "must be some, but not all, of the members")
+    began = sorted(set(addresses) - set(learners)) if bootstrap is None else sorted(set(bootstrap))
+    if not began or set(began) & set(learners) or not set(map(partial(check_member_id, "bootstrap"), began)):
+        raise refuse("bootstrap", "must be ids of voters, at least one")
+    own = listening("members", members[member_id]) if listen is None else listening("listen", listen)
+    check_listen_address(
+        own[0],
+        insecure=config.insecure,
+        lacking=() if config.members_are_known else ("a secret_file (`tenure secret` makes one)",),
+    )
+    return Placement(member_id, addresses, began, learners, own)

@@ -1,0 +1,73 @@
+"""The steps of a membership change: meet new hosts, add them as learners, and promote them once they have caught up."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import TYPE_CHECKING
+
+from tenure.engine._membership.identity_check import meet
+from tenure.engine._network.addresses import dialled, written
+from tenure.engine._runtime.outcome import Call
+from tenure.engine._runtime.submissions import check_member_id
+from tenure.engine.protocol import Change, MemberChange
+from tenure.errors import LearnerBehind, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._host.python.host_core import HostCore
+    from tenure.config import Config
+    from tenure.engine._membership.changes import GroupMembership
+    from tenure.engine._runtime.submissions import Submissions
+    from tenure.engine.protocol import Membership
+
+__all__ = ["carry_out"]
+
+
+def carry_out(
+    changes: Sequence[MemberChange],
+    core: HostCore,
+    group: GroupMembership,
+    calls: Submissions,
+    config: Config,
+    timeout_s: float | None,
+    *,
+    meet_first: bool,
+) -> Membership:
+    """Apply the changes as one. With `meet_first`, the identity of each new host is checked before."""
+    checked = [
+        MemberChange(
+            one.change,
+            check_member_id("id", one.id),
+            None if one.address is None else written(*dialled("address", one.address, insecure=config.insecure)),
+        )
+        for one in changes
+    ]
+    deadline_ns = calls.deadline_ns(timeout_s)
+    how = (calls.call, partial(calls.error, Call.WRITE), calls.pause, deadline_ns)
+    if meet_first:
+        for one in group.strangers(checked, deadline_ns):
+            meet(core, one.id, one.address or "", calls.pause, deadline_ns)
+    newcomers = group.newcomers(checked, deadline_ns)
+    if newcomers:
+        group.change(newcomers, *how)
+    checked = [MemberChange(Change.PROMOTE, one.id) if one.change is Change.ADD_VOTER else one for one in checked]
+    adds_voter = any(one.change is Change.ADD_VOTER for one in changes)
+    # A plain promotion waits too, but only until the leader must have heard from every learner that runs.
+    give_up_ns = time.monotonic_ns() + round(config.election_timeout_s * 1e9)
+    behind: LearnerBehind | None = None
+    while behind is None or not 0 <= deadline_ns <= time.monotonic_ns():
+        try:
+            return group.change(checked, *how)
+        except LearnerBehind as error:
+            if not adds_voter and time.monotonic_ns() > give_up_ns:
+                raise
+            behind = error
+            calls.pause(deadline_ns)
+        except Timeout:  # from the membership query before the change
+            if behind is None:
+                raise
+    raise LearnerBehind(
+        f"member {behind.id} is a learner, but has not caught up in time: repeat the call to continue", id=behind.id
+    ) from behind

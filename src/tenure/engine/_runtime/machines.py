@@ -1,0 +1,62 @@
+"""`Machines`: the checked state machines of a host, one for each group."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._core.state_machine import NativeMachine
+from tenure._store.machine import KeyValueMachine
+from tenure._store.space import with_shared_addresses
+from tenure.config import refuse
+from tenure.machine import CheckedMachine
+
+if TYPE_CHECKING:
+    from tenure.machine import StateMachine
+
+__all__ = ["Machines", "checked_machines"]
+
+logger = logging.getLogger("tenure.engine")
+
+MOST_GROUPS = 1024
+
+
+class Machines(NamedTuple):
+    """`in_python` wraps the first group's machine, unless that is compiled."""
+
+    first: StateMachine | NativeMachine
+    in_python: CheckedMachine | None
+    further: tuple[KeyValueMachine, ...]
+
+
+def checked_machines(first: StateMachine | NativeMachine, groups: object, member_id: int) -> Machines:
+    """Check the user's machine, and create those of the other groups."""
+    in_python = None if isinstance(first, NativeMachine) else CheckedMachine(first)
+    if in_python is not None and in_python.lacks is not None:
+        logger.warning("member %d takes no snapshots: %s has no method %s", member_id, in_python.name, in_python.lacks)
+    further = further_machines(groups, first)
+    if isinstance(first, KeyValueMachine):
+        load_request_languages()
+    return Machines(first, in_python, further)
+
+
+def load_request_languages() -> None:
+    """A leader must understand every request of another member, even if its own program never makes one like it."""
+    import tenure._redis.codec
+    import tenure._store.deduplication
+    import tenure._store.locks
+    import tenure._store.transaction  # noqa: F401 - importing a language registers it with the store
+
+
+def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
+    """Create the state machines of the groups after the first."""
+    if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
+        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
+    if groups > 1 and not isinstance(state_machine, KeyValueMachine):
+        raise refuse("groups", "several groups need the native key-value store")
+    try:
+        return with_shared_addresses(KeyValueMachine, groups - 1)
+    except MemoryError:
+        raise MemoryError(
+            f"no memory for {groups} groups: each needs 256 MiB of addresses; use fewer groups, or raise `ulimit -v`"
+        ) from None
