@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tenure._reopener import Reopener
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory.names import directory_named
 from tenure.engine._opening import open_engine
@@ -92,7 +94,7 @@ def open_member(
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
     store = start_member(directory, given, front_ends)
-    store._keep_open(partial(start_member, store.engine.directory, given, front_ends))
+    Reopener(store, partial(start_member, store.engine.directory, given, front_ends))
     return store
 
 
@@ -105,7 +107,9 @@ def start_member(
         if given.admin is not None:
             from tenure.admin.embedded import start_admin
 
-            store._endpoints.enter_context(start_admin(engine, store.coordinator, given))
+            endpoint = contextlib.ExitStack()  # which closes it only once
+            endpoint.enter_context(start_admin(engine, store.coordinator, given))
+            store._before_close = endpoint.close
         return store
     except BaseException:
         engine.close(graceful=False)

@@ -10,54 +10,75 @@ import logging
 import threading
 import time
 import weakref
-from typing import TYPE_CHECKING, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, cast
 
+from tenure._core.read_source import ReadHandle
 from tenure._process.forks import this_process
 from tenure._process.greenlets import starter
+from tenure._store.native_reads import point_at_member
 from tenure.engine._runtime.passing_failures import Reopening, passing_failure
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from tenure.engine.native import NativeEngine
+    from collections.abc import Callable
 
-__all__: list[str] = []
+    from tenure._store.machine import KeyValueMachine
+    from tenure.coordinator._backend import MemberBackend
+    from tenure.engine.native import NativeEngine
+    from tenure.store import Store
+
+__all__ = ["Reopener"]
 
 logger = logging.getLogger("tenure.engine")
 
 POLL_S = 0.2
 
 
-class Reopened(Protocol):
-    """What a `Reopener` needs from its store."""
-
-    engine: NativeEngine
-
-    def _open_again(self) -> None:
-        """Close the failed member if it is still open, and open the next one."""
-
-
 class Reopener:
-    """Any thread. It does not keep its store alive."""
+    """Any thread. It keeps neither its store nor the member alive."""
 
-    def __init__(self, store: Reopened) -> None:
+    def __init__(self, store: Store, open_next: Callable[[], Store]) -> None:
+        """After a passing failure, `store` takes over the member of the store that `open_next` returns."""
         self._store = weakref.ref(store)
+        self._open_next = open_next
+        self._close_endpoint = store._before_close
+        self._read_source = store.engine._read_source
         self._start = starter()
         self._here = this_process().here
         self._reopening = Reopening()
         self._busy = threading.RLock()
         self._stopped = False
+        store._before_close = self._stop
+        store._lasting_handle = partial(ReadHandle, self._read_source)
+        self._watch(store.engine)
 
-    def watch(self, engine: NativeEngine) -> None:
-        """Open the member again when this engine fails."""
+    def _watch(self, engine: NativeEngine) -> None:
         engine._on_failure(lambda: self._start("tenure-reopen", self._run))
 
-    def stop(self) -> None:
-        """Open nothing more. Waits for an attempt that is under way, so that the caller closes what it has opened."""
+    def _stop(self) -> None:
+        """Open nothing more. Waits for an attempt that is under way, so that the store closes what it has opened."""
         self._stopped = True
         if self._here[0]:
             with self._busy:
                 pass
+        if self._close_endpoint is not None:
+            self._close_endpoint()
+
+    def _open_again(self, store: Store) -> None:
+        """Close the failed member if it is still open, and open the next one."""
+        if self._close_endpoint is not None:
+            self._close_endpoint()
+        store.engine._close_for_successor()
+        opened = self._open_next()
+        machine = cast("KeyValueMachine", opened.engine.state_machine)
+        store.engine, store.coordinator, self._close_endpoint = opened.engine, opened.coordinator, opened._before_close
+        backend = cast("MemberBackend", store._backend)
+        backend.move_to(opened.coordinator, machine)
+        store._move_to(*backend.lease_source)
+        point_at_member(self._read_source, opened.engine._read_source, machine)
+        opened.engine._lifecycle.at_end(self._read_source.close)
 
     def _run(self) -> None:
         store = self._store()
@@ -77,9 +98,9 @@ class Reopener:
                 return False
             logger.warning("the member of %s is opened again, since it has failed (%s)", store.engine.directory, cause)
             try:
-                store._open_again()
+                self._open_again(store)
             except (TenureError, OSError, MemoryError, RuntimeError) as error:  # the last: no thread can be started
                 logger.error("the member of %s cannot be opened yet: %s", store.engine.directory, error)
                 return False
-            self.watch(store.engine)
+            self._watch(store.engine)
             return True

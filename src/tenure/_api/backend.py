@@ -42,7 +42,7 @@ class Backend(ABC):
         """See `Store.close`. It may be called repeatedly."""
 
     async def close_async(self) -> None:
-        """See `close`."""
+        """Like `close`, without blocking the event loop."""
         await asyncio.to_thread(self.close)
 
     def check_async(self) -> None:

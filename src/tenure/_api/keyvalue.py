@@ -342,10 +342,13 @@ class KeyValue(LeaseReads, ServiceCalls):
         if self._aio is not None:
             return self._aio
         self._backend.check_async()
-        aio = AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
+        aio = self._new_aio()
         if self._background is not None:  # without services, the cycle would keep a forgotten store open
             self._aio = aio
         return aio
+
+    def _new_aio(self) -> AsyncKeyValue:
+        return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
 
 
 class AsyncKeyValue(AsyncServiceCalls):

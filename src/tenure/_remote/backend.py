@@ -32,6 +32,7 @@ from tenure._process.signals import is_from_signal_handler
 from tenure._remote.connection import Connection
 from tenure._remote.thread_pool import ThreadPool
 from tenure.config import check_seconds
+from tenure.engine._network.addresses import written
 from tenure.errors import (
     Closed,
     CredentialsError,
@@ -141,6 +142,11 @@ class Remote(Backend):
         self._own = PerProcess(Own)
         self._closed = False
         self._obstacle = (0.0, "")  # until when it holds, and its text
+
+    @property
+    def addresses(self) -> str:
+        """The members' addresses, as `connect` takes them."""
+        return ",".join(written(*address) for address in self._addresses)
 
     def check(self) -> None:
         """Raise `Closed` if the connection was closed."""

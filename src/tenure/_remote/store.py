@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.keyvalue import AsyncKeyValue, KeyValue
 from tenure._api.reads import USE_RUN
@@ -12,6 +12,7 @@ from tenure._remote.backend import Remote
 from tenure.config import check_seconds
 from tenure.engine._network.addresses import dialled
 from tenure.errors import InvalidArgument
+from tenure.store import Store
 
 if TYPE_CHECKING:
     import ssl
@@ -25,59 +26,49 @@ __all__ = ["Connected", "connect"]
 T = TypeVar("T")
 
 CALL_S = 10.0
+NO_MEMBER = "a store from `tenure.connect` has no `{}`, since its members run elsewhere: use `tenure.open` for one"
 
 
-class Connected(KeyValue):
-    """A store reached over the network, as returned by `tenure.connect`. Closing it closes its sockets.
+class Connected(Store):
+    """What `tenure.connect` returns. Closing it closes its sockets.
 
-    It has every call of `KeyValue`. A snapshot or a listing shows one instant as long as what was read stays unchanged;
-    after that, reading it raises `Conflict`.
+    A snapshot or a listing shows one instant as long as what was read stays unchanged; after that, reading it raises
+    `Conflict`.
     """
 
+    _backend: Remote
+
     def __init__(self, remote: Remote) -> None:
-        self._remote = remote
-        super().__init__(remote, None)
+        KeyValue.__init__(self, remote, None)
 
     @property
-    def aio(self) -> AsyncConnected:
-        """The same calls for asyncio, carried out by threads."""
-        if isinstance(self._aio, AsyncConnected):
-            return self._aio
-        aio = AsyncConnected(self, self._remote)
-        if self._background is not None:  # see `KeyValue.aio`
-            self._aio = aio
-        return aio
+    def engine(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`."""
+        raise AttributeError(NO_MEMBER.format("engine"))
 
-    def close(self) -> None:
-        """End the connections."""
-        try:
-            self._end_services()
-        finally:
-            self._remote.close()
+    @property
+    def coordinator(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`."""
+        raise AttributeError(NO_MEMBER.format("coordinator"))
 
-    def __enter__(self) -> Self:
-        self._remote.check()
-        return self
+    @property
+    def holder_pid(self) -> int:
+        """Raises `AttributeError`."""
+        raise AttributeError(NO_MEMBER.format("holder_pid"))
 
-    def __exit__(self, *exc_info: Any) -> None:
-        self.close()
+    def _new_aio(self) -> AsyncConnected:
+        return AsyncConnected(self)
 
-    async def __aenter__(self) -> Self:
-        return self.__enter__()
-
-    async def __aexit__(self, *exc_info: Any) -> None:
-        try:
-            await self._end_services_async()
-        finally:
-            self.close()
+    def __repr__(self) -> str:
+        return f"<Store connected to {self._backend.addresses}>"
 
 
 class AsyncConnected(AsyncKeyValue):
-    """The awaitable calls of a `Connected`; get it as `kv.aio`."""
+    """The awaitable calls of a `Connected`, which threads carry out."""
 
-    def __init__(self, store: Connected, remote: Remote) -> None:
+    def __init__(self, store: Connected) -> None:
         self._bind(store)
-        self._remote = remote
+        self._remote = store._backend
 
     async def items(
         self,
@@ -131,7 +122,7 @@ def connect(
     password: str | None = None,
     tls: ssl.SSLContext | None = None,
     timeout: float = CALL_S,
-) -> Connected:
+) -> Store:
     """Connect to a group's store from a process that has no member.
 
     Args:

@@ -37,7 +37,7 @@ class MappedBackend(SocketBackend):
         super().__init__(directory, arguments, is_copy=is_copy)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """See `SharedStore.close`."""
+        """See `Backend`."""
         try:
             super().close(graceful=graceful, timeout=timeout)
         finally:

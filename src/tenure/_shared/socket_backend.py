@@ -109,7 +109,7 @@ class SocketBackend(Backend):
             raise Closed("the store is closed")
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """See `SharedStore.close`."""
+        """See `Backend`."""
         if timeout is not None:
             check_seconds("timeout", timeout)
         links = links_of_process()

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from tenure._api.keyvalue import KeyValue
 from tenure._compat.pickles import pickled_as_part_of
@@ -75,23 +74,6 @@ class SharedStore(Store):
 
     def _read_handle(self) -> ReadHandle:
         return SharedEngine(self._backend)._read_handle()
-
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Stop using the store. If this process holds the member, it ends here, and other processes take over."""
-        try:
-            self._end_services(timeout if graceful else 0)
-        finally:
-            self._backend.close(graceful=graceful, timeout=timeout)
-
-    def __enter__(self) -> Self:
-        self._backend.check()
-        return self
-
-    async def __aenter__(self) -> Self:
-        return self.__enter__()
-
-    async def __aexit__(self, *exc_info: Any) -> None:
-        await asyncio.to_thread(self.close)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling opens the directory again. The pickle contains the member's arguments, passwords included."""

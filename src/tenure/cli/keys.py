@@ -23,7 +23,7 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout,
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._remote.store import Connected
+    from tenure.store import Store
 
 __all__ = ["get", "keys", "locks", "set_", "watch"]
 
@@ -73,7 +73,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
-def connection(addresses: str, password_file: Path | None, ca: Path | None, timeout_s: float) -> Connected:
+def connection(addresses: str, password_file: Path | None, ca: Path | None, timeout_s: float) -> Store:
     """Connect as the options say."""
     from tenure._remote.store import connect
 
@@ -104,7 +104,7 @@ def json_text(data: bytes | None) -> str | None:
 @click.argument("key")
 @click.option("--raw", is_flag=True, help="Print exactly the stored bytes, without a line break.")
 @with_store
-def get(store: Connected, key: str, raw: bool) -> None:
+def get(store: Store, key: str, raw: bool) -> None:
     """Print the value of KEY. The exit code is 1 if the key does not exist."""
     value = store.get(os.fsencode(key))
     if value is None:
@@ -120,7 +120,7 @@ def get(store: Connected, key: str, raw: bool) -> None:
 @click.argument("value")
 @click.option("--ex", type=click.FloatRange(0, min_open=True), help="Let the key expire after this many seconds.")
 @with_store
-def set_(store: Connected, key: str, value: str, ex: float | None) -> None:
+def set_(store: Store, key: str, value: str, ex: float | None) -> None:
     """Set KEY to VALUE, or to standard input if VALUE is `-`. Write `--` before a negative number."""
     store.set(os.fsencode(key), sys.stdin.buffer.read() if value == "-" else os.fsencode(value), ex=ex)
 
@@ -129,7 +129,7 @@ def set_(store: Connected, key: str, value: str, ex: float | None) -> None:
 @click.argument("prefix", default="")
 @json_lines
 @with_store
-def keys(store: Connected, prefix: str, as_json: bool) -> None:
+def keys(store: Store, prefix: str, as_json: bool) -> None:
     """List the keys that begin with PREFIX, including those of Redis collections."""
     # Unlike `store.keys`, a scan transfers no values and is not disturbed by concurrent writes.
     pattern = re.sub(rb"[\\*?\[\]]", rb"\\\g<0>", os.fsencode(prefix)) + b"*"
@@ -150,7 +150,7 @@ def keys(store: Connected, prefix: str, as_json: bool) -> None:
 @click.option("--count", type=click.IntRange(1), help="End after this many changes. [default: at Ctrl-C]")
 @json_lines
 @with_store
-def watch(store: Connected, prefix: str, count: int | None, as_json: bool) -> None:
+def watch(store: Store, prefix: str, count: int | None, as_json: bool) -> None:
     """Print each change of the keys that begin with PREFIX as it happens."""
     changes = store.watch(os.fsencode(prefix))
     with contextlib.suppress(KeyboardInterrupt):
@@ -167,7 +167,7 @@ def watch(store: Connected, prefix: str, count: int | None, as_json: bool) -> No
 @click.command("locks")
 @json_lines
 @with_store
-def locks(store: Connected, as_json: bool) -> None:
+def locks(store: Store, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
     from tenure._api.keyvalue import ROLE
 

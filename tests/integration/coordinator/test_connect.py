@@ -245,8 +245,8 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypa
 def test_a_copy_of_a_client_never_gets_the_answers_of_the_other(cluster, kv):
     """As after a machine was cloned, which no process notices: both continue in the same session."""
     with tenure.connect(addresses(cluster)) as copy:
-        copy._remote._own.get().session = Session()
-        copy._remote._own.get().session._id = kv._remote._own.get().session._id
+        copy._backend._own.get().session = Session()
+        copy._backend._own.get().session._id = kv._backend._own.get().session._id
         assert kv.set_if_absent("invoice", b"mine")
         assert not copy.set_if_absent("invoice", b"copy's")
         for number in range(1, 6):

@@ -488,5 +488,5 @@ def test_nothing_more_is_done_for_a_cancelled_task(cluster):
     with tenure.connect(follower(cluster)) as store:
         asyncio.run(use(store))
         until(lambda: ended)
-        store._remote._own.get().threads.shutdown(wait=True)
+        store._backend._own.get().threads.shutdown(wait=True)
         assert store.get("late") is None

@@ -62,3 +62,16 @@ def test_a_closed_member_still_has_its_size_and_its_hash(store):
     assert (len(store), store.state_hash) == (1, before)
     with pytest.raises(Closed):
         store.get("a")
+
+
+def test_a_connection_is_a_store_and_says_what_it_lacks(tmp_path):
+    with tenure.open(tmp_path, redis="127.0.0.1:0") as member:
+        store = tenure.connect(member.engine.redis_address, password="secret")
+        assert isinstance(store, tenure.Store)
+        assert repr(store) == f"<Store connected to {member.engine.redis_address}>"
+        for name in ("engine", "coordinator", "holder_pid"):
+            with pytest.raises(AttributeError, match=f"has no `{name}`, since its members run elsewhere"):
+                getattr(store, name)
+        store.close(graceful=False, timeout=1)
+        with pytest.raises(Closed):
+            store.get("a")
