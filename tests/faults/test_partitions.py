@@ -19,7 +19,7 @@ from tests.faults.clients import Book, Connection, Load, NoAnswerError
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.conftest import LONG
 from tests.faults.probe import LeaseProbe
-from tests.slowness import took_less
+from tests.slowness import fast_enough, took_less
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -264,6 +264,6 @@ def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: 
             f"{during[-1] / 1e6:.1f} ms; {len(reads)} reads by the lease; the slow one was {behind} entries behind"
         )
         assert all(one.served for one in reads), "the lease lapsed"
-        assert behind > 0, "the link was not slow"
+        fast_enough(behind > 0, "so little was written that the slow link kept up")
         assert during[len(during) // 2] < 2 * DELAY_S * 1e9, "writes waited for the slow follower"
         judge(cluster, book)

@@ -115,8 +115,9 @@ def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
         wait_until("the target has caught up", lambda: caught_up(cluster, target), 5.0)
         with cut(cluster, (leader, target)):
             transfer = Transfer(cluster, leader, target)
+            # A write before the request would delay the order to campaign. The leader ends its lease when that leaves.
+            wait_until("the order has left", lambda: not probe.reads[-1].served, 4 * TIMEOUT_S)
             asked_ns = time.monotonic_ns()
-            time.sleep(0.03)  # a write before the request would delay the order to campaign
             load.go_on()
             again = wait_until(
                 "the leader is elected again",

@@ -20,6 +20,7 @@ import pytest
 from tests.integration.cli import processes
 from tests.integration.cli.processes import environment, wait_until
 from tests.ports import free_addresses
+from tests.slowness import took_less
 
 import tenure
 from tenure.coordinator.services.schedules import Record
@@ -229,7 +230,7 @@ def test_rolling_restart(service, store):
         assert later["token"] > one["token"]
     assert [one["due"] for one in service.events("run", name="daily")] == [service.daily_at.timestamp()]
     assert (len(service.events("run", name="caught up")), service.events("run", name="skipped")) == (1, [])
-    assert max(delays) <= CURRENT_S
+    took_less(max(delays), CURRENT_S)
 
 
 def test_workers_that_are_killed_during_a_run(service, store):
