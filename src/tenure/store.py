@@ -14,6 +14,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.backend import Backend
     from tenure._core.read_source import ReadHandle
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.native import NativeEngine
@@ -50,7 +51,12 @@ class Store(KeyValue):
             raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
         self.engine = engine
         self.coordinator = Coordinator(engine)
-        super().__init__(self.coordinator, machine)
+        self._own(self.coordinator._backend_over(machine))
+
+    def _own(self, backend: Backend) -> None:
+        """The constructor of each way ends here."""
+        self._backend = backend
+        super().__init__(backend, None)
 
     @property
     def holder_pid(self) -> int:

@@ -61,9 +61,9 @@ def compare_and_set(key: Key, expected: bytes | None, value: bytes, ex: float | 
     return encode((b"SET", key_bytes(key), value_bytes(value), b"IFEQ", value_bytes(expected), *ttl_arguments(ex, px)))
 
 
-def delete(keys: tuple[Key, ...]) -> bytes:
+def delete(keys: list[bytes]) -> bytes:
     """Build the request that deletes keys."""
-    return encode((b"DEL", *several(keys)))
+    return encode((b"DEL", *keys))
 
 
 def increment(key: Key, delta: int) -> bytes:

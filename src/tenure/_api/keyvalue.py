@@ -1,7 +1,7 @@
 """`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
 
 A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
-this process. Under a lease both are one compiled call, see `LeaseReads`; all other reads go to the `Backend`. A write
+this process. Under a lease both are one compiled call, see `LeaseReads`; `key_reads` has all others. A write
 is a request that the leader evaluates, including any condition on the key. So two callers never race between a check
 and a write. Any thread may call anything; `aio` is the same for asyncio.
 
@@ -14,16 +14,16 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, reads, watching
-from tenure._api.backend import backend_of
+from tenure._api import commands, key_reads, watching
 from tenure._api.codec import UNDECIDED, LeaseReads
-from tenure._api.commands import REQUIRED, key_bytes, or_default, outcome, seconds, several, whole
+from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, outcome, seconds, several, whole
+from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
 from tenure._api.locks import AsyncLock, Lock
+from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
 from tenure._api.snapshots import Snapshot, span
 from tenure._api.transactions import Transactions
-from tenure._api.views import Instant
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend, BackendSource
     from tenure._api.changes import Change, Place
     from tenure._api.commands import Key, Pairs
+    from tenure._api.groups import Groups
     from tenure._api.transactions import Transaction
     from tenure._store.machine import KeyValueMachine
 
@@ -47,7 +48,7 @@ BREATH = 1000  # a listing yields to other tasks after this many keys
 
 
 class KeyValue(LeaseReads, ServiceCalls):
-    """Keys and values of one group. Made by `Coordinator.kv`.
+    """The calls on keys and values. A `Store` has them all, and so has `Coordinator.kv`.
 
     Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
     and returns once it has applied them. If an answer is lost, the write is retried and takes effect only once. It
@@ -67,38 +68,23 @@ class KeyValue(LeaseReads, ServiceCalls):
     transactions: Transactions
     _aio: AsyncKeyValue | None = None
 
-    def __init__(self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None) -> None:
-        backend = backend_of(coordinator, machine)
-        super().__init__(*backend.lease_source)
-        self._backend = backend
-        self.transactions = Transactions(backend)
+    def __init__(self, coordinator: Groups | Backend | BackendSource, machine: KeyValueMachine | None) -> None:
+        self._groups = groups = groups_of(coordinator, machine)
+        super().__init__(*((None, None) if groups.sole is None else groups.sole.lease_source))
+        self.transactions = Transactions(groups)
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    def _recent(self, max_age: float | None) -> Snapshot | None:
-        """A snapshot of this machine's memory, if that is known to be recent enough."""
-        recent = reads.recent_state(self._backend, max_age)
-        return None if recent is None else Snapshot(Instant(recent[0]), recent[1])
-
-    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> Any:
         """The general path of `get`, for reads that the lease does not cover."""
-        if recent := self._recent(max_age):
-            return recent.get(key)
-        value: bytes | None = reads.read(self._backend, reads.VALUE, [key_bytes(key)], timeout)
-        return value
+        return key_reads.one(self._groups, VALUE, key_bytes(key), timeout, max_age)
 
     def get_many(
         self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
     ) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
         now = self._get_many_now(keys, timeout, max_age)
-        if now is not UNDECIDED:
-            return now
-        if recent := self._recent(max_age):
-            return [recent.get(key) for key in several(keys)]
-        wanted = several(keys)
-        self._backend.check()
-        return list(reads.read(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
+        return key_reads.values(self._groups, several(keys), timeout, max_age) if now is UNDECIDED else now
 
     def exists(self, key: Key, *, timeout: float | None = None) -> bool:
         """Whether `key` has a value."""
@@ -109,11 +95,11 @@ class KeyValue(LeaseReads, ServiceCalls):
         left_ms = self._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        return seconds(reads.read(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
+        return seconds(key_reads.one(self._groups, TTL_MS, key_bytes(key), timeout))
 
     def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
-        return self._recent(max_age) or Snapshot(Instant(reads.newest_state(self._backend, timeout)))
+        return key_reads.snapshot(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
     def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
         """The keys of `items(prefix)`."""
@@ -131,8 +117,9 @@ class KeyValue(LeaseReads, ServiceCalls):
         timeout: float | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values of one instant; see `Snapshot` and `Snapshot.items`."""
-        then = self.snapshot(max_age=max_age, timeout=timeout)
-        return then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
+        return key_reads.items(
+            self._groups, timeout, max_age, prefix=prefix, start=start, stop=stop, reverse=reverse, limit=limit
+        )
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -146,12 +133,12 @@ class KeyValue(LeaseReads, ServiceCalls):
         timeout: float | None = None,
     ) -> None:
         """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds; without either it never expires."""
-        self._run(commands.set(key, value, ex, px), timeout)
+        self._write((key,), commands.set(key, value, ex, px), timeout)
 
     def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:
         """Set the values of several keys at once: no reader sees some without the others."""
         if pairs:
-            self._run(commands.set_many(pairs), timeout)
+            self._write(pairs, commands.set_many(pairs), timeout)
 
     def set_if_absent(
         self,
@@ -163,11 +150,13 @@ class KeyValue(LeaseReads, ServiceCalls):
         timeout: float | None = None,
     ) -> bool:
         """Set the value of `key` if it does not exist. Returns whether it was set."""
-        return bool(self._run(commands.set_if_absent(key, value, ex, px), timeout))
+        return bool(self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
     def delete(self, *keys: Key, timeout: float | None = None) -> int:
         """Delete the keys. Returns how many existed."""
-        return whole(self._run(commands.delete(keys), timeout)) if keys else 0
+        deadline = deadline_of(timeout)
+        parts = self._groups.split(several(keys))
+        return sum(whole(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
 
     @overload
     def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...
@@ -175,7 +164,7 @@ class KeyValue(LeaseReads, ServiceCalls):
     def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
     def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:
         """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
-        return or_default(key, self._run(commands.pop(key), timeout), default)
+        return or_default(key, self._write((key,), commands.pop(key), timeout), default)
 
     def increment(self, key: Key, delta: int = 1, *, ex: float | None = None, timeout: float | None = None) -> int:
         """Add `delta` to the number at `key`; a missing key counts as 0. Returns the sum.
@@ -186,12 +175,12 @@ class KeyValue(LeaseReads, ServiceCalls):
             InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
         """
         if ex is not None:
-            return commands.counted(self._run(commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
-        return whole(self._run(commands.increment(key, delta), timeout))
+            return commands.counted(self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
+        return whole(self._write((key,), commands.increment(key, delta), timeout))
 
     def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
         """Append bytes to the value. Returns its new length."""
-        return whole(self._run(commands.append(key, value), timeout))
+        return whole(self._write((key,), commands.append(key, value), timeout))
 
     def compare_and_set(
         self,
@@ -204,7 +193,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         timeout: float | None = None,
     ) -> bool:
         """Set the value of `key` if it is `expected` now; None: if it does not exist. Returns whether it was set."""
-        return bool(self._run(commands.compare_and_set(key, expected, value, ex, px), timeout))
+        return bool(self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
 
     def expire(
         self,
@@ -224,14 +213,16 @@ class KeyValue(LeaseReads, ServiceCalls):
         later than before; with `lt`, only if earlier. A key without a TTL counts as expiring last.
         """
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
-        return bool(self._run(command, timeout))
+        return bool(self._write((key,), command, timeout))
 
     def persist(self, key: Key, *, timeout: float | None = None) -> bool:
         """Remove the TTL of `key`. Returns whether it had one."""
-        return bool(self._run(commands.persist(key), timeout))
+        return bool(self._write((key,), commands.persist(key), timeout))
 
-    def _run(self, command: bytes, timeout: float | None) -> Any:
-        return outcome(self._backend.send(command, timeout))
+    def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
+        """Send a request that concerns `keys` to their group, and return the decoded answer."""
+        backend = self._groups.sole or self._groups.writer_of(keys)
+        return outcome(backend.send(request, timeout_s))
 
     # ------------------------------------------------------------------------------------------------ transactions
 
@@ -273,7 +264,7 @@ class KeyValue(LeaseReads, ServiceCalls):
                 store's version, as after a restore: begin with a snapshot.
             Closed: the member was closed.
         """
-        return watching.watch(self._backend, *span(prefix, None, None), after)
+        return watching.watch(self._groups.only("watch"), *span(prefix, None, None), after)
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
         """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
@@ -286,11 +277,11 @@ class KeyValue(LeaseReads, ServiceCalls):
         Raises:
             Timeout: when the block is entered: another client has the lock.
         """
-        return Lock(self._backend, key_bytes(name), ttl, timeout)
+        return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
 
     def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
         """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
-        return Lock(self._backend, ROLE + key_bytes(role), ttl, timeout)
+        return Lock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
 
     # ---------------------------------------------------------------------------------------------- as a dictionary
 
@@ -324,12 +315,12 @@ class KeyValue(LeaseReads, ServiceCalls):
 
     def __len__(self) -> int:
         """Return this member's number of keys, without a fence. Expired keys count until they are removed."""
-        return self._backend.count()
+        return sum(backend.count() for backend in self._groups.backends)
 
     @property
     def state_hash(self) -> int:
         """Equal on all members that have applied the same entries; this member's, without a fence."""
-        return self._backend.state_hash()
+        return sum(backend.state_hash() for backend in self._groups.backends) % (1 << 64)
 
     @property
     def json(self) -> JsonValues:
@@ -341,7 +332,8 @@ class KeyValue(LeaseReads, ServiceCalls):
         """The same calls for asyncio; over an engine that has `aio` itself."""
         if self._aio is not None:
             return self._aio
-        self._backend.check_async()
+        for backend in self._groups.backends:
+            backend.check_async()
         aio = self._new_aio()
         if self._background is not None:  # without services, the cycle would keep a forgotten store open
             self._aio = aio
@@ -362,7 +354,7 @@ class AsyncKeyValue(AsyncServiceCalls):
 
     def _bind(self, store: KeyValue) -> Self:
         self._store: KeyValue = store
-        self._backend = store._backend
+        self._groups = store._groups
         self.transactions = store.transactions
         return self
 
@@ -401,12 +393,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         """As `KeyValue.get`."""
         value = self._store._get_now(key, timeout, max_age)
         if value is UNDECIDED:
-            recent = self._store._recent(max_age)
-            value = (
-                recent.get(key)
-                if recent
-                else await reads.read_async(self._backend, reads.VALUE, [key_bytes(key)], timeout)
-            )
+            value = await key_reads.one_async(self._groups, VALUE, key_bytes(key), timeout, max_age)
         return default if value is None else value
 
     async def get_many(
@@ -418,13 +405,7 @@ class AsyncKeyValue(AsyncServiceCalls):
     ) -> list[bytes | None]:
         """As `KeyValue.get_many`."""
         now = self._store._get_many_now(keys, timeout, max_age)
-        if now is not UNDECIDED:
-            return now
-        if recent := self._store._recent(max_age):
-            return [recent.get(key) for key in several(keys)]
-        wanted = several(keys)
-        self._backend.check()
-        return list(await reads.read_async(self._backend, reads.VALUES, wanted, timeout)) if wanted else []
+        return await key_reads.values_async(self._groups, several(keys), timeout, max_age) if now is UNDECIDED else now
 
     async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.exists`."""
@@ -435,11 +416,11 @@ class AsyncKeyValue(AsyncServiceCalls):
         left_ms = self._store._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
-        return seconds(await reads.read_async(self._backend, reads.TTL_MS, [key_bytes(key)], timeout))
+        return seconds(await key_reads.one_async(self._groups, TTL_MS, key_bytes(key), timeout))
 
     async def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
-        return self._store._recent(max_age) or Snapshot(Instant(await reads.newest_state_async(self._backend, timeout)))
+        return await key_reads.snapshot_async(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
     def keys(
         self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
@@ -459,8 +440,10 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`, for `async for`. It shows the state at the first step, and lets other tasks run."""
-        then = await self.snapshot(max_age=max_age, timeout=timeout)
-        for number, pair in enumerate(then.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit), 1):
+        pairs = await key_reads.items_async(
+            self._groups, timeout, max_age, prefix=prefix, start=start, stop=stop, reverse=reverse, limit=limit
+        )
+        for number, pair in enumerate(pairs, 1):
             yield pair
             if number % BREATH == 0:
                 await asyncio.sleep(0)
@@ -477,12 +460,12 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> None:
         """As `KeyValue.set`."""
-        await self._run(commands.set(key, value, ex, px), timeout)
+        await self._write((key,), commands.set(key, value, ex, px), timeout)
 
     async def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """As `KeyValue.set_many`."""
         if pairs:
-            await self._run(commands.set_many(pairs), timeout)
+            await self._write(pairs, commands.set_many(pairs), timeout)
 
     async def set_if_absent(
         self,
@@ -494,11 +477,13 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> bool:
         """As `KeyValue.set_if_absent`."""
-        return bool(await self._run(commands.set_if_absent(key, value, ex, px), timeout))
+        return bool(await self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
     async def delete(self, *keys: Key, timeout: float | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.delete`."""
-        return whole(await self._run(commands.delete(keys), timeout)) if keys else 0
+        deadline = deadline_of(timeout)
+        parts = self._groups.split(several(keys))
+        return sum([whole(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
 
     @overload
     async def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...  # noqa: ASYNC109
@@ -506,7 +491,7 @@ class AsyncKeyValue(AsyncServiceCalls):
     async def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
     async def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
         """As `KeyValue.pop`."""
-        return or_default(key, await self._run(commands.pop(key), timeout), default)
+        return or_default(key, await self._write((key,), commands.pop(key), timeout), default)
 
     async def increment(
         self,
@@ -518,12 +503,14 @@ class AsyncKeyValue(AsyncServiceCalls):
     ) -> int:
         """As `KeyValue.increment`."""
         if ex is not None:
-            return commands.counted((await self._run(commands.increment_with_ttl(key, delta, ex), timeout))[0])[0]
-        return whole(await self._run(commands.increment(key, delta), timeout))
+            return commands.counted(
+                (await self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout))[0]
+            )[0]
+        return whole(await self._write((key,), commands.increment(key, delta), timeout))
 
     async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.append`."""
-        return whole(await self._run(commands.append(key, value), timeout))
+        return whole(await self._write((key,), commands.append(key, value), timeout))
 
     async def compare_and_set(
         self,
@@ -536,7 +523,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> bool:
         """As `KeyValue.compare_and_set`."""
-        return bool(await self._run(commands.compare_and_set(key, expected, value, ex, px), timeout))
+        return bool(await self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
 
     async def expire(
         self,
@@ -552,11 +539,11 @@ class AsyncKeyValue(AsyncServiceCalls):
     ) -> bool:
         """As `KeyValue.expire`."""
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
-        return bool(await self._run(command, timeout))
+        return bool(await self._write((key,), command, timeout))
 
     async def persist(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.persist`."""
-        return bool(await self._run(commands.persist(key), timeout))
+        return bool(await self._write((key,), commands.persist(key), timeout))
 
     def transaction(self, *, timeout: float | None = None) -> Transaction:
         """As `KeyValue.transaction`, for `async with`."""
@@ -573,21 +560,22 @@ class AsyncKeyValue(AsyncServiceCalls):
 
     async def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
         """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
-        async for change in watching.watch_async(self._backend, *span(prefix, None, None), after):
+        async for change in watching.watch_async(self._groups.only("watch"), *span(prefix, None, None), after):
             yield change
 
     def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
         """As `KeyValue.lock`, for `async with`."""
-        return AsyncLock(self._backend, key_bytes(name), ttl, timeout)
+        return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
 
     def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
         """As `KeyValue.elected`, for `async with`."""
-        return AsyncLock(self._backend, ROLE + key_bytes(role), ttl, timeout)
+        return AsyncLock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
 
     @property
     def json(self) -> AsyncJsonValues:
         """As `KeyValue.json`."""
         return AsyncJsonValues(self)
 
-    async def _run(self, command: bytes, timeout_s: float | None) -> Any:
-        return outcome(await self._backend.send_async(command, timeout_s))
+    async def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
+        backend = self._groups.sole or self._groups.writer_of(keys)
+        return outcome(await backend.send_async(request, timeout_s))

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._api.commands import Key
+    from tenure._api.groups import Groups
     from tenure._api.views import Instant
 
 __all__ = ["Snapshot", "span"]
@@ -45,9 +46,10 @@ class Snapshot:
     read before is unchanged, and raises `Conflict` after that.
     """
 
-    def __init__(self, instant: Instant | None, age: float = 0.0) -> None:
+    def __init__(self, instant: Instant | None, age: float = 0.0, groups: Groups | None = None) -> None:
         self._instant = instant
         self._age = age
+        self._groups = None if groups is None or groups.sole is not None else groups  # None: no key needs a check
 
     @property
     def age(self) -> float:
@@ -70,8 +72,13 @@ class Snapshot:
     def get(self, key: Key, default: T) -> bytes | T: ...
     def get(self, key: Key, default: object = None) -> object:
         """The value of `key`, or `default` if the key does not exist."""
-        value = self._open().get(key_bytes(key))
-        return default if value is None else value
+        name = key_bytes(key)
+        value = self._open(name).get(name)
+        if value is not None:
+            return value
+        if self._groups is not None:
+            self._groups.check_key(name)
+        return default
 
     def keys(self, prefix: Key = b"") -> Iterator[bytes]:
         """The keys of `items(prefix)`."""
@@ -120,7 +127,8 @@ class Snapshot:
     def __exit__(self, *exc_info: Any) -> None:
         self.close()
 
-    def _open(self) -> Instant:
+    def _open(self, key: bytes | None = None) -> Instant:
+        """Return what serves a call, which concerns `key`."""
         if self._instant is None:
             raise Closed("this snapshot or transaction is not open")
         return self._instant

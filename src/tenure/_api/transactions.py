@@ -16,21 +16,23 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
 from tenure._api import reads
-from tenure._api.backend import backend_of
 from tenure._api.codec import transaction
 from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
+from tenure._api.groups import groups_of, tag_of
 from tenure._api.json_values import JsonTransaction
 from tenure._api.snapshots import Snapshot
 from tenure._api.views import Draft, Instant
 from tenure._process.forks import PerProcess
-from tenure.errors import Conflict, StoreFull, Timeout
+from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
     from tenure._api.commands import Key
+    from tenure._api.groups import Groups
+    from tenure._api.views import HeldState
     from tenure._store.machine import KeyValueMachine
 
 __all__ = ["Transaction", "Transactions"]
@@ -39,6 +41,8 @@ T = TypeVar("T")
 
 TURNS = 64  # transactions that conflicted on the same key queue behind each other
 NEVER_ITS_TURN = "every attempt conflicted with another client's writes"
+NEEDS_A_TAG = "a transaction lists one group: give a prefix with a {tag}, or use `of(key)`"
+NEEDS_A_KEY = "this transaction has no group yet: use one of its keys first, or use `of(key)`"
 
 
 class Transaction(Snapshot):
@@ -55,10 +59,11 @@ class Transaction(Snapshot):
     made: int
 
     def __init__(
-        self, coordinator: Backend | BackendSource, machine: KeyValueMachine | None, timeout: float | None
+        self, coordinator: Groups | BackendSource, machine: KeyValueMachine | None, timeout: float | None
     ) -> None:
-        super().__init__(None)
-        self._backend = backend_of(coordinator, machine)
+        groups = groups_of(coordinator, machine)
+        super().__init__(None, 0.0, groups)
+        self._backend = groups.backends[0]
         self._timeout = timeout
         self._deadline: float | None = None
         self.made = 0
@@ -66,11 +71,13 @@ class Transaction(Snapshot):
     def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
         """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
         expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
-        self._open().put(key_bytes(key), value_bytes(value), expires_in_ms)
+        name = key_bytes(key)
+        self._writable(name).put(name, value_bytes(value), expires_in_ms)
 
     def delete(self, key: Key) -> None:
         """Delete `key` if it exists."""
-        self._open().delete(key_bytes(key))
+        name = key_bytes(key)
+        self._writable(name).delete(name)
 
     @overload
     def pop(self, key: Key) -> bytes: ...
@@ -96,8 +103,10 @@ class Transaction(Snapshot):
             raise KeyError(key)
         self.delete(key)
 
-    def _open(self) -> Draft:
-        super()._open()
+    def _writable(self, key: bytes) -> Draft:
+        self._open(key)
+        if self._groups is not None:
+            self._groups.check_key(key)
         assert self._instant is not None
         return self._instant
 
@@ -130,6 +139,49 @@ class Transaction(Snapshot):
             self.made = judged(draft, answer)
 
 
+class RoutedTransaction(Transaction):
+    """A transaction of a store over several groups. It belongs to the group of the first key that it uses.
+
+    A blocking one takes its fence at that key. With asyncio a read cannot wait, so all groups are fenced at the start.
+    """
+
+    def __init__(self, groups: Groups, timeout: float | None) -> None:
+        super().__init__(groups, None, timeout)
+        self._all = groups
+        self._states: dict[Backend, HeldState] | None = None  # None: it is not open, or it has its group
+
+    def items(self, prefix: Key = b"", **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
+        """See `Snapshot.items`. The prefix must contain a {tag}, so that all its keys are in one group."""
+        name = key_bytes(prefix)
+        if tag_of(name) is None:
+            raise SpansGroups(NEEDS_A_TAG, groups=len(self._all.backends))
+        self._writable(name)
+        return super().items(name, **wanted)
+
+    def _open(self, key: bytes | None = None) -> Instant:
+        if (states := self._states) is not None:
+            if key is None:
+                raise SpansGroups(NEEDS_A_KEY, groups=len(self._all.backends))
+            self._backend = backend = self._all.owner_of(key)
+            self._instant = Draft(states[backend] if states else reads.newest_state(backend, left_of(self._deadline)))
+            self._groups, self._states = self._all.of(key), None
+        return super()._open()
+
+    def _end(self, kind: object) -> Draft | None:
+        self._states = None
+        return super()._end(kind)
+
+    def __enter__(self) -> Self:
+        self._all.check()
+        self._deadline, self._states = deadline_of(self._timeout), {}
+        return self
+
+    async def __aenter__(self) -> Self:
+        self._deadline = deadline = deadline_of(self._timeout)
+        self._states = {one: await reads.newest_state_async(one, left_of(deadline)) for one in self._all.backends}
+        return self
+
+
 def judged(draft: Draft, answer: bytes) -> int:
     """Return the version that a commit created.
 
@@ -146,16 +198,17 @@ def judged(draft: Draft, answer: bytes) -> int:
 
 
 class Transactions:
-    """Creates a coordinator's transactions, and retries them after conflicts. Any thread, any event loop."""
+    """Creates a store's transactions, and retries them after conflicts. Any thread, any event loop."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    def __init__(self, groups: Groups) -> None:
+        self._groups = groups
         self._turns = PerProcess(lambda: tuple(threading.Lock() for _ in range(TURNS)))
         self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
 
     def begin(self, timeout: float | None) -> Transaction:
         """One transaction, for `with` or `async with`."""
-        return Transaction(self._backend, None, timeout)
+        groups = self._groups
+        return Transaction(groups, None, timeout) if len(groups.backends) == 1 else RoutedTransaction(groups, timeout)
 
     def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
         """Run `function` as a transaction, and retry it after conflicts."""
@@ -191,23 +244,24 @@ class Transactions:
 
     async def write(self, function: Callable[[Draft], T], database: int) -> T:
         """The same for an adapter, which uses raw keys and values."""
+        backend = self._groups.only("write")
 
         async def attempt(left_s: float | None) -> T:
-            draft = Draft(await reads.newest_state_async(self._backend, left_s, database), database)
+            draft = Draft(await reads.newest_state_async(backend, left_s, database), database)
             answer = function(draft)
             if draft.writes:
-                judged(draft, await self._backend.send_async(draft.request(), left_s))
+                judged(draft, await backend.send_async(draft.request(), left_s))
             return answer
 
         return await self._repeat(attempt, None)
 
     def date_ms(self) -> int:
         """The group's date: Unix time in milliseconds."""
-        return self._backend.date_ms()
+        return self._groups.only("date_ms").date_ms()
 
     def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
         """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
-        state = reads.state_now(self._backend, database, fenced=fenced)
+        state = reads.state_now(self._groups.only("instant"), database, fenced=fenced)
         return None if state is None else Instant(state, database)
 
     async def instant(self, database: int, *, fenced: bool) -> Instant:
@@ -215,7 +269,7 @@ class Transactions:
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now
-        return Instant(await reads.newest_state_async(self._backend, None, database), database)
+        return Instant(await reads.newest_state_async(self._groups.only("instant"), None, database), database)
 
     async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
         deadline = deadline_of(timeout_s)

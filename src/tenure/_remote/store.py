@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+from tenure._api.keyvalue import AsyncKeyValue
 from tenure._api.reads import USE_RUN
 from tenure._remote.backend import Remote
 from tenure.config import check_seconds
@@ -39,7 +39,7 @@ class Connected(Store):
     _backend: Remote
 
     def __init__(self, remote: Remote) -> None:
-        KeyValue.__init__(self, remote, None)
+        self._own(remote)
 
     @property
     def engine(self) -> Any:  # type: ignore[override]

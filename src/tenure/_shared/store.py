@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.keyvalue import KeyValue
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory
@@ -59,7 +58,7 @@ class SharedStore(Store):
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path
-        KeyValue.__init__(self, MappedBackend(shared, arguments, is_copy=is_copy), None)
+        self._own(MappedBackend(shared, arguments, is_copy=is_copy))
         self.engine = SharedEngine(self._backend)
 
     @property

@@ -1,45 +1,34 @@
 """`ShardedCoordinator`: keys spread over several groups, each with its own leader and its own lease.
 
-A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster specification, "Keys distribution model"): only
-the text between the first `{` and the next `}` is hashed, so related keys can share a group. Nothing is ordered between
-groups: a read of several is fenced in each of them, and a loss of leadership in one touches no other.
+A key belongs to a group by its slot, as in Redis Cluster. Nothing is ordered between groups: a read of several is
+fenced in each of them, and a loss of leadership in one touches no other.
 """
 
 from __future__ import annotations
 
-from binascii import crc_hqx
-from heapq import merge
-from itertools import islice
-from typing import TYPE_CHECKING, Self, TypeVar, overload
+from functools import cached_property
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from tenure._api.commands import deadline_of, key_bytes, left_of
-from tenure._api.group_keys import GroupKeyValue
+from tenure._api.groups import SLOTS, Groups, only_owner, slot_of
+from tenure._api.keyvalue import KeyValue
 from tenure.coordinator.coordinator import Coordinator
-from tenure.errors import InvalidArgument, SpansGroups
+from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from tenure._api.commands import Key
-    from tenure._api.keyvalue import KeyValue
+    from tenure._api.services.background import Background
+    from tenure._api.services.limits import Limiter
     from tenure._api.transactions import Transaction
+    from tenure._core.read_source import ReadHandle
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
 
 __all__ = ["SLOTS", "ShardedCoordinator", "ShardedKeyValue", "slot_of"]
 
-SLOTS = 16384
 T = TypeVar("T")
-
-
-def slot_of(key: Key) -> int:
-    """Which of the 16384 slots a key belongs to, as with Redis Cluster."""
-    name = key_bytes(key)
-    begin = name.find(b"{")
-    end = name.find(b"}", begin + 1)
-    if 0 <= begin < end - 1:
-        name = name[begin + 1 : end]
-    return crc_hqx(name, 0) % SLOTS
 
 
 class ShardedCoordinator:
@@ -61,7 +50,15 @@ class ShardedCoordinator:
         if not groups or len(groups) > SLOTS or len({id(group) for group in groups}) != len(groups):
             raise InvalidArgument("groups: 1 to 16384 different coordinators", field="groups")
         self.groups = tuple(groups)
-        self.kv = ShardedKeyValue(self)
+
+    @cached_property
+    def kv(self) -> ShardedKeyValue:
+        """The keys and values of all groups.
+
+        Raises:
+            InvalidArgument: their state machines are not `KeyValueMachine`s.
+        """
+        return ShardedKeyValue(self)
 
     @classmethod
     def over(cls, engine: NativeEngine, *, forward: bool = True) -> Self:
@@ -83,13 +80,7 @@ class ShardedCoordinator:
         Raises:
             SpansGroups: several do; nothing has happened.
         """
-        owners = list(dict.fromkeys(map(self.group_of, keys)))
-        if len(owners) != 1:
-            raise SpansGroups(
-                f"these keys belong to {len(owners)} groups; keys with the same {{tag}} belong to one",
-                groups=len(owners),
-            )
-        return owners[0]
+        return only_owner(map(self.group_of, keys))
 
     def dispatch(self, command: bytes, *, key: Key, timeout: float | None = None) -> ProposalResult:
         """`Coordinator.dispatch` in the group that owns `key`."""
@@ -123,115 +114,70 @@ class ShardedCoordinator:
         self.close()
 
 
-class ShardedKeyValue:
-    """Keys and values over several groups. Made by `ShardedCoordinator`.
+class ShardedKeyValue(KeyValue):
+    """A `KeyValue` over several groups; get it as `ShardedCoordinator.kv`.
 
-    Calls on one key work as in `KeyValue`; `of` gives access to its other calls. Calls on several keys are atomic
-    within each group, but not across groups.
+    A call on one key, a lock and a limit go to the group that owns the key or name. `get_many`, `delete` and listings
+    are atomic within each group, but not across groups. `set_many` and a transaction belong to one group, and raise
+    `SpansGroups` for a key of another. So do `snapshot`, `watch`, `settings` and `every` in any case: see `of`.
     """
 
     def __init__(self, coordinator: ShardedCoordinator) -> None:
+        super().__init__(Groups(tuple(group.kv._groups.backends[0] for group in coordinator.groups)), None)
         self._coordinator = coordinator
         self._stores: dict[Coordinator, KeyValue] = {}
 
     def of(self, key: Key) -> KeyValue:
-        """Return the store of the group that owns `key`, for locks, TTLs, counters and transactions.
-
-        Its calls raise `SpansGroups` for a key of another group.
-        """
-        return self._store_of(self._coordinator.group_of(key))
-
-    def _store_of(self, group: Coordinator) -> KeyValue:
+        """Return the store of the group that owns `key`. Its calls raise `SpansGroups` for a key of another group."""
+        group = self._coordinator.group_of(key)
         if group not in self._stores:
-            group_of = self._coordinator.group_of
-            self._stores.setdefault(group, GroupKeyValue(group.kv, lambda key: group_of(key) is group))
+            self._stores.setdefault(group, OneGroup(self._groups.of(key), group.kv))
         return self._stores[group]
 
-    @overload
-    def get(
-        self, key: Key, default: None = None, *, max_age: float | None = None, timeout: float | None = None
-    ) -> bytes | None: ...
-    @overload
-    def get(self, key: Key, default: T, *, max_age: float | None = None, timeout: float | None = None) -> bytes | T: ...
-    def get(
-        self, key: Key, default: object = None, *, max_age: float | None = None, timeout: float | None = None
-    ) -> object:
-        """The value of `key`, or `default` if the key does not exist."""
-        return self._coordinator.group_of(key).kv.get(key, default, max_age=max_age, timeout=timeout)
+    def run(
+        self, function: Callable[[Transaction], T], *, keys: Iterable[Key] | None = None, timeout: float | None = None
+    ) -> T:
+        """`KeyValue.run` in the group that owns all of `keys`; None: the first key that `function` uses.
 
-    def set(self, key: Key, value: bytes, *, ex: float | None = None, timeout: float | None = None) -> None:
-        """Set the value of `key`, with an optional TTL of `ex` seconds."""
-        self._coordinator.group_of(key).kv.set(key, value, ex=ex, timeout=timeout)
-
-    def get_many(
-        self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
-    ) -> list[bytes | None]:
-        """The values of `keys`, in their order."""
-        wanted = [key_bytes(key) for key in keys]
-        deadline = deadline_of(timeout)
-        parts: dict[Coordinator, list[bytes]] = {}
-        for key in wanted:
-            parts.setdefault(self._coordinator.group_of(key), []).append(key)
-        found: dict[bytes, bytes | None] = {}
-        for group, mine in parts.items():
-            values = group.kv.get_many(mine, max_age=max_age, timeout=left_of(deadline))
-            found.update(zip(mine, values, strict=True))
-        return [found[key] for key in wanted]
-
-    def set_many(self, pairs: Mapping[Key, bytes], *, timeout: float | None = None) -> None:
-        """Set all keys atomically.
+        The function may use any key of that group.
 
         Raises:
-            SpansGroups: they belong to several groups; nothing has happened.
-        """
-        if pairs:
-            self._coordinator.only_group_of(pairs).kv.set_many(pairs, timeout=timeout)
-
-    def delete(self, *keys: Key, timeout: float | None = None) -> int:
-        """Delete the keys, group by group. Returns how many existed."""
-        deadline = deadline_of(timeout)
-        parts: dict[Coordinator, list[Key]] = {}
-        for key in keys:
-            parts.setdefault(self._coordinator.group_of(key), []).append(key)
-        return sum(group.kv.delete(*mine, timeout=left_of(deadline)) for group, mine in parts.items())
-
-    def items(
-        self,
-        prefix: Key = b"",
-        *,
-        reverse: bool = False,
-        limit: int | None = None,
-        max_age: float | None = None,
-        timeout: float | None = None,
-    ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values of all groups in one order."""
-        deadline = deadline_of(timeout)
-        listings = [
-            group.kv.items(prefix, reverse=reverse, limit=limit, max_age=max_age, timeout=left_of(deadline))
-            for group in self._coordinator.groups
-        ]
-        return islice(merge(*listings, reverse=reverse), limit)
-
-    def run(self, function: Callable[[Transaction], T], *, keys: Iterable[Key], timeout: float | None = None) -> T:
-        """`KeyValue.run` in the group that owns all of `keys`. The function may use any key of that group.
-
-        Raises:
-            SpansGroups: they belong to several groups, or the function has used a key of another group.
+            SpansGroups: `keys` belong to several groups, or the function has used a key of another group.
                 Nothing was written.
         """
-        return self._store_of(self._coordinator.only_group_of(keys)).run(function, timeout=timeout)
+        store = self if keys is None else only_owner(map(self.of, keys))
+        return store.transactions.run(function, timeout)
 
-    def __getitem__(self, key: Key) -> bytes:
-        return self._coordinator.group_of(key).kv[key]
+    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+        """Each group has a compiled `get` of its own."""
+        return self._coordinator.group_of(key).kv.get(key, max_age=max_age, timeout=timeout)
 
-    def __setitem__(self, key: Key, value: bytes) -> None:
-        self._coordinator.group_of(key).kv[key] = value
+    def _limiter_of(self, key: Key) -> Limiter | None:
+        store = self._coordinator.group_of(key).kv
+        limiter = store._limiter
+        return limiter if limiter is not None and limiter.here[0] else store._limiter_of(key)
 
-    def __delitem__(self, key: Key) -> None:
-        del self._coordinator.group_of(key).kv[key]
+    def __bool__(self) -> bool:
+        """Whether it has keys. Unlike other stores, it has been false when empty in every release."""
+        return len(self) > 0
 
-    def __contains__(self, key: Key) -> bool:
-        return key in self._coordinator.group_of(key).kv
 
-    def __len__(self) -> int:
-        return sum(len(group.kv) for group in self._coordinator.groups)
+class OneGroup(KeyValue):
+    """What `ShardedKeyValue.of` returns. Listings and watchers show this group's keys only."""
+
+    def __init__(self, groups: Groups, unchecked: KeyValue) -> None:
+        """`unchecked` is the same group's store that takes every key. It has the compiled `get` and the services."""
+        super().__init__(groups, None)
+        self._unchecked = unchecked
+
+    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+        value = self._unchecked.get(key, max_age=max_age, timeout=timeout)
+        if value is None:
+            self._groups.check_key(key_bytes(key))
+        return value
+
+    def _read_handle(self) -> ReadHandle:
+        return self._unchecked._read_handle()
+
+    def _services(self) -> Background:
+        return self._unchecked._services()

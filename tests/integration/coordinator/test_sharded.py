@@ -9,7 +9,7 @@ import pytest
 
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import slot_of
-from tenure.errors import InvalidArgument, OutcomeUnknown, SpansGroups, Timeout
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, SpansGroups, Timeout
 from tenure.testing import Cluster
 
 if TYPE_CHECKING:
@@ -146,6 +146,54 @@ def test_a_key_in_the_wrong_group_stays_readable_and_limits_work_in_any_group(sh
         assert home.delete(f"tenure:limit:100000:k{number}")
 
 
+def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -> None:
+    store = sharded.kv
+    uses = [
+        lambda txn: txn.set(foreign, b"1"),
+        lambda txn: txn.get(foreign),
+        lambda txn: list(txn.items(f"{{{foreign}}}")),
+        lambda txn: list(txn.items()),  # one group's keys would pass for all
+    ]
+    for use in uses:
+
+        def function(transaction, use=use):
+            transaction["home"] = b"1"
+            use(transaction)
+
+        with pytest.raises(SpansGroups):
+            store.run(function)
+        with pytest.raises(SpansGroups):
+            asyncio.run(store.aio.run(function))
+    assert len(store) == 0
+    for key in ("home", foreign):
+        store.run(lambda txn, key=key: txn.set(key, b"1"))
+        assert sharded.group_of(key).kv[key] == b"1"
+    with store.transaction() as unused, pytest.raises(SpansGroups, match="no group yet"):
+        _ = unused.version
+    with pytest.raises(Closed):
+        unused.get("home")
+
+
+def test_locks_roles_and_limits_are_those_of_the_owning_group(sharded, foreign) -> None:
+    store = sharded.kv
+    for name in ("home", foreign):
+        for call in ("lock", "elected"):
+            with getattr(store, call)(name), pytest.raises(Timeout), getattr(store.of(name), call)(name, timeout=0):
+                pass
+        for per, exact in ((100, True), (200, False)):
+            assert store.limit(name, 1, per=per, exact=exact)
+            assert not store.of(name).limit(name, 1, per=per, exact=exact)
+
+
+def test_calls_that_need_one_group_name_the_remedy(sharded) -> None:
+    async def watch():
+        await anext(sharded.kv.aio.watch())
+
+    for call in (sharded.kv.snapshot, sharded.kv.watch, lambda: asyncio.run(watch())):
+        with pytest.raises(SpansGroups, match=r"has 3: use `of\(key\)`"):
+            call()
+
+
 def test_one_fence_a_group(sharded: ShardedCoordinator) -> None:
     found = sharded.lease_read_for_keys([f"k{n}" for n in range(50)])
     assert set(found) == set(sharded.groups)
@@ -162,4 +210,4 @@ def test_a_group_without_a_majority_touches_no_other() -> None:
         with pytest.raises((Timeout, OutcomeUnknown)):
             sharded.kv.set(mine[groups[0]], b"", timeout=0.5)
         sharded.kv.set(mine[groups[1]], b"there")
-        assert sharded.kv[mine[groups[1]]] == b"there"
+        assert sharded.kv[mine[groups[1]]] == sharded.kv.run(lambda txn: txn[mine[groups[1]]]) == b"there"

@@ -77,7 +77,7 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
 @pytest.mark.parametrize("key", ["k", b"k", "größe"])
 def test_the_compiled_shortcut_decides_as_the_limiter_does(key):
     def outcomes(call, limit, count, unconfirmed, left_s):
-        limiter = Limiter(SimpleNamespace(_backend=SimpleNamespace(check=lambda: None)))
+        limiter = Limiter(SimpleNamespace(check=lambda: None))
         limiter._thread = "none is started"
         window = limiter._begin((commands.key_bytes(key), 60), now_s() + left_s - 60)
         window.count, window.unconfirmed = count, unconfirmed

@@ -10,6 +10,7 @@ from unittest import mock
 from tests.integration.sharing.workers import Worker, keepers, until
 
 import tenure
+from tenure.coordinator import ShardedCoordinator
 from tenure.testing import Cluster
 
 
@@ -51,6 +52,13 @@ def connection(folder):
         yield store
 
 
+@contextlib.contextmanager
+def groups(folder):
+    with Cluster(1, directory=folder, groups=4) as cluster:
+        yield ShardedCoordinator.over(cluster.engines[1]).kv
+
+
+NEEDS_ONE_GROUP = dict.fromkeys(["snapshot", "watch", "settings", "every"], tenure.errors.SpansGroups)
 NEEDS_A_MEMBER = dict.fromkeys(["state_hash", "aio.snapshot", "aio.transaction"], tenure.errors.InvalidArgument)
 WAYS = {
     "member": Way(member, {}),
@@ -58,4 +66,5 @@ WAYS = {
     "attached": Way(attached, {}),
     "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
     "connection": Way(connection, NEEDS_A_MEMBER),
+    "groups": Way(groups, NEEDS_ONE_GROUP),
 }

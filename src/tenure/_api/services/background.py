@@ -36,7 +36,7 @@ class Background:
         self._store = store
         self._scheduler = PerProcess(lambda: Scheduler(store))
         self._feeds: dict[tuple[bytes, int], Feed] = {}
-        self.limiter = PerProcess(lambda: Limiter(store))
+        self.limiter = PerProcess(lambda: Limiter(store._groups.only("limit")))
         in_use.add(self)
         atexit.unregister(close_all)
         atexit.register(close_all)  # later than the member's own handler, so it runs while the member still works

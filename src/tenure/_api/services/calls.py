@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import timedelta, tzinfo
 
-    from tenure._api.backend import Backend
     from tenure._api.commands import Key
+    from tenure._api.groups import Groups
     from tenure._api.services.limits import Decision, Limiter
     from tenure._api.services.schedules import Schedule
     from tenure._api.services.store_calls import StoreCalls
@@ -32,7 +32,7 @@ R = TypeVar("R")
 class ServiceCalls:
     """A base of `KeyValue`."""
 
-    _backend: Backend
+    _groups: Groups
     _background: Background | None = None
     _limiter: Limiter | None = None  # that of `_background`, without a call for each request
 
@@ -56,9 +56,9 @@ class ServiceCalls:
             check_seconds("timeout", timeout)
         limiter = None if exact else self._limiter
         if not exact and (limiter is None or not limiter.here[0]):
-            limiter = self._own_limiter()
+            limiter = self._limiter_of(key)
         if limiter is None:
-            answer = self._backend.send(exact_request(key, limit, per), timeout)
+            answer = self._groups.owner_of(key).send(exact_request(key, limit, per), timeout)
             return exact_decision(outcome(answer), limit)
         decision = limiter.decide_quickly(key, limit, per)
         return limiter.decide(key, limit, per, timeout) if decision is None else decision
@@ -85,6 +85,7 @@ class ServiceCalls:
             retry: whether a run is started again if its process dies. Otherwise it is recorded as failed.
             ttl: seconds without contact after which the process of a run counts as dead.
         """
+        self._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl)
         return lambda function: self._services().schedule(plan, function, on_loop=False)
 
@@ -96,10 +97,11 @@ class ServiceCalls:
         Raises:
             InvalidArgument: the stored values do not fit the model. Later changes that do not fit are only logged.
         """
+        self._groups.only("settings")
         settings: M = self._services().settings(prefix, model, timeout)
         return settings
 
-    def _own_limiter(self) -> Limiter | None:
+    def _limiter_of(self, key: Key) -> Limiter | None:
         """Returns None where no thread may send the counts. The leader then counts each request."""
         if is_uwsgi_master():
             return None
@@ -107,7 +109,7 @@ class ServiceCalls:
         return limiter
 
     def _services(self) -> Background:
-        self._backend.check()
+        self._groups.check()
         with this_process().making:
             if self._background is None:
                 self._background = Background(cast("StoreCalls", self))
@@ -144,9 +146,9 @@ class AsyncServiceCalls:
             check_seconds("timeout", timeout)
         limiter = None if exact else store._limiter
         if not exact and (limiter is None or not limiter.here[0]):
-            limiter = store._own_limiter()
+            limiter = store._limiter_of(key)
         if limiter is None:
-            answer = await store._backend.send_async(exact_request(key, limit, per), timeout)
+            answer = await store._groups.owner_of(key).send_async(exact_request(key, limit, per), timeout)
             return exact_decision(outcome(answer), limit)
         decision = limiter.decide_quickly(key, limit, per)
         return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
@@ -162,6 +164,7 @@ class AsyncServiceCalls:
         ttl: float = 10.0,
     ) -> Callable[[Callable[P, R]], Schedule[P, R]]:
         """As `KeyValue.every`, for a coroutine function. It runs on the event loop that is running now."""
+        self._store._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl)
         return lambda function: self._store._services().schedule(plan, function, on_loop=True)
 

@@ -32,8 +32,8 @@ from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.backend import Backend
     from tenure._api.commands import Key
-    from tenure._api.services.store_calls import StoreCalls
 
 __all__ = ["Decision", "Limiter", "exact_decision", "exact_request"]
 
@@ -142,8 +142,8 @@ class Limiter:
         here: the mark of the process whose requests it counts.
     """
 
-    def __init__(self, store: StoreCalls) -> None:
-        self._store = store
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
         self.here = this_process().here
         self._lock = threading.Lock()
         self._windows: dict[Name, Window] = {}
@@ -194,7 +194,7 @@ class Limiter:
         while (decision := self.decide_now(key, limit, per)) is None:
             if (update := self._next_update(key, per)) is not None:
                 if not futures.wait([update], wait_s(deadline)).done:
-                    raise Timeout(NO_ANSWER + self._store._backend.obstacle())
+                    raise Timeout(NO_ANSWER + self._backend.obstacle())
                 raise_if_failed(update.result(), deadline)
         return decision
 
@@ -207,7 +207,7 @@ class Limiter:
                     async with asyncio.timeout(wait_s(deadline)):
                         await asyncio.wrap_future(update)
                 except TimeoutError:
-                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._store._backend.obstacle)) from None
+                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.obstacle)) from None
                 raise_if_failed(update.result(), deadline)
         return decision
 
@@ -237,7 +237,7 @@ class Limiter:
     def _begin(self, name: Name, now: float) -> Window:
         if self._closed:
             raise Closed("the store is closed")
-        self._store._backend.check()
+        self._backend.check()
         window = Window(name, now)
         if name not in self._windows:
             if self._ends and self._ends[0][0] <= now:
@@ -316,7 +316,7 @@ class Limiter:
         if not sent:
             return
         request = commands.count([(one.counter, number, one.per_ms) for one, number in sent.items()])
-        answers = self._store._run(request, None)
+        answers = commands.outcome(self._backend.send(request, None))
         self._failing = False
         with self._lock:
             now = now_s()

@@ -200,7 +200,7 @@ class Scheduler:
 
     def postpone(self, plan: Plan, function: Callable[..., Any]) -> None:
         """Check a schedule as `start` does, and note it instead of starting its thread."""
-        self.store._backend.check()
+        self.store._groups.check()
         takes_run(function)
         if self._postponed.setdefault(plan.name, plan) is not plan:
             raise name_is_taken(plan)
@@ -211,7 +211,7 @@ class Scheduler:
 
     def start(self, plan: Plan, function: Callable[..., Any], loop: asyncio.AbstractEventLoop | None) -> None:
         """Start the thread of a schedule, unless it is running."""
-        self.store._backend.check()
+        self.store._groups.check()
         with self._lock:
             self._runners = [one for one in self._runners if one.thread.is_alive()]
             for one in self._runners:
@@ -290,7 +290,7 @@ class Runner:
         """Do what is due. Returns the seconds until the next step."""
         plan = self.plan
         value = self._store.get(plan.key)
-        now_ms = self._store._backend.date_ms()  # after the read, whose fence has brought this member up to date
+        now_ms = self._store._groups.only("every").date_ms()  # after the read, whose fence has updated this member
         self._joined_ms = min(self._joined_ms or now_ms, now_ms)
         if value is None:
             self._store.compare_and_set(plan.key, None, Record(now_ms, "new").encode())

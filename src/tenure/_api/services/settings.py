@@ -138,7 +138,7 @@ class Feed:
 
     def _store_is_closed(self) -> bool:
         try:
-            self._store._backend.check()
+            self._store._groups.check()
         except Closed:
             return True
         return False

@@ -1,0 +1,124 @@
+"""The reads of a store over its groups: each key is read from its owner, and listings are merged.
+
+Nothing is ordered between groups. So a read of several groups shows one instant of each, but not the same one.
+"""
+
+from __future__ import annotations
+
+from heapq import merge
+from itertools import islice
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from tenure._api import reads
+from tenure._api.commands import deadline_of, left_of
+from tenure._api.snapshots import Snapshot
+from tenure._api.views import Instant
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._api.backend import Backend
+    from tenure._api.groups import Groups
+    from tenure._api.reads import Read
+
+__all__ = ["items", "items_async", "one", "one_async", "snapshot", "snapshot_async", "values", "values_async"]
+
+Values: TypeAlias = "list[bytes | None]"
+
+
+def one(groups: Groups, kind: Read, key: bytes, timeout_s: float | None, max_age: float | None = None) -> Any:
+    """Read one key. Returns None if it does not exist. Only `reads.VALUE` takes a `max_age`."""
+    backend = groups.owner_of(key)
+    recent = reads.recent_state(backend, max_age)
+    found = reads.read(backend, kind, [key], timeout_s) if recent is None else recent[0].get(key)
+    if found is None:
+        groups.check_key(key)
+    return found
+
+
+async def one_async(
+    groups: Groups, kind: Read, key: bytes, timeout_s: float | None, max_age: float | None = None
+) -> Any:
+    """See `one`."""
+    backend = groups.owner_of(key)
+    recent = reads.recent_state(backend, max_age)
+    found = await reads.read_async(backend, kind, [key], timeout_s) if recent is None else recent[0].get(key)
+    if found is None:
+        groups.check_key(key)
+    return found
+
+
+def values(groups: Groups, keys: list[bytes], timeout_s: float | None, max_age: float | None) -> Values:
+    """Read the values of any number of keys."""
+    deadline, answers = deadline_of(timeout_s), []
+    for part in groups.split(keys):
+        backend = groups.owner_of(part[0])
+        recent = recent_values(backend, part, max_age)
+        answers.append((part, recent or reads.read(backend, reads.VALUES, part, left_of(deadline))))
+    return in_order(groups, keys, answers)
+
+
+async def values_async(groups: Groups, keys: list[bytes], timeout_s: float | None, max_age: float | None) -> Values:
+    """See `values`."""
+    deadline, answers = deadline_of(timeout_s), []
+    for part in groups.split(keys):
+        backend = groups.owner_of(part[0])
+        recent = recent_values(backend, part, max_age)
+        answers.append((part, recent or await reads.read_async(backend, reads.VALUES, part, left_of(deadline))))
+    return in_order(groups, keys, answers)
+
+
+def recent_values(backend: Backend, keys: list[bytes], max_age: float | None) -> Values | None:
+    recent = reads.recent_state(backend, max_age)
+    return None if recent is None else [recent[0].get(key) for key in keys]
+
+
+def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes], Values]]) -> Values:
+    """Join the answers of the groups, each of which comes with its keys."""
+    if not keys:
+        groups.check()
+    elif groups.sole is not None:
+        return answers[0][1]
+    found = {key: value for part, answer in answers for key, value in zip(part, answer, strict=True)}
+    for key, value in found.items():
+        if value is None:
+            groups.check_key(key)
+    return [found[key] for key in keys]
+
+
+# ------------------------------------------------------------------------------------------------ snapshots, listings
+
+
+def snapshot(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
+    """Take a snapshot of one of the groups."""
+    state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout_s), 0.0)
+    return Snapshot(Instant(state), age, groups)
+
+
+async def snapshot_async(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
+    """See `snapshot`."""
+    state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout_s), 0.0)
+    return Snapshot(Instant(state), age, groups)
+
+
+def items(
+    groups: Groups, timeout_s: float | None, max_age: float | None, **wanted: Any
+) -> Iterator[tuple[bytes, bytes]]:
+    """List all groups in one order. `wanted` has the arguments of `Snapshot.items`."""
+    if groups.sole is not None:
+        return snapshot(groups, groups.sole, timeout_s, max_age).items(**wanted)
+    deadline = deadline_of(timeout_s)
+    return merged([snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends], wanted)
+
+
+async def items_async(
+    groups: Groups, timeout_s: float | None, max_age: float | None, **wanted: Any
+) -> Iterator[tuple[bytes, bytes]]:
+    """See `items`."""
+    deadline = deadline_of(timeout_s)
+    return merged([await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends], wanted)
+
+
+def merged(snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:
+    listings = [one.items(**wanted) for one in snapshots]
+    return listings[0] if len(listings) == 1 else islice(merge(*listings, reverse=wanted["reverse"]), wanted["limit"])
