@@ -25,7 +25,7 @@ from fence import interleaved
 
 import tenure
 from tenure._bench.timing import call_ns
-from tenure.coordinator.member_store import free_addresses
+from tenure.engine._opening import free_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import options
 
-from tenure.engine.ports import free_ports
+from tenure.engine._network.ports import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

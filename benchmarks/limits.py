@@ -18,7 +18,7 @@ from dataclasses import dataclass
 import options
 
 import tenure
-from tenure.coordinator.store import free_addresses
+from tenure.engine._opening import free_addresses
 
 GOAL_US = 5.0
 LIMIT = 10**9

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import options
 
-from tenure.engine.ports import reserved_ports
+from tenure.engine._network.ports import reserved_ports
 
 CLUSTER_ID = b"resp-benchmark--"
 CASES = {

@@ -19,7 +19,7 @@ from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
-from tenure.engine.ports import free_ports
+from tenure.engine._network.ports import free_ports
 
 CLUSTER_ID = bytes(16)
 

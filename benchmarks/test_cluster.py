@@ -16,7 +16,7 @@ from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE
-from tenure.engine.ports import reserved_ports
+from tenure.engine._network.ports import reserved_ports
 
 PAYLOAD = 64
 KEY, VALUE = b"flag", b"v" * PAYLOAD

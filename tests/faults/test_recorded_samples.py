@@ -24,10 +24,10 @@ import pytest
 import redis
 from tests.faults.wall_clocks import WallClock
 
+from tenure import Store
 from tenure.adapters import dynamodb
 from tenure.config import Config
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
-from tenure.coordinator.store import Store
 from tenure.engine import NativeEngine
 
 if TYPE_CHECKING:

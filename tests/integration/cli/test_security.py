@@ -12,7 +12,7 @@ from tests.ports import free_ports
 
 from certificates import Authority, openssl
 from tenure.admin import ask_status, client_tls
-from tenure.engine.credentials import read_secrets
+from tenure.engine._network.credentials import read_secrets
 
 from .processes import FAST, Served, tenure, wait_until
 

@@ -19,10 +19,11 @@ import pytest
 import tenure
 from certificates import Authority
 from tenure import admin
+from tenure._api.sessions import Session
+from tenure._process import clock
+from tenure._remote import backend as remote
+from tenure._remote.connection import Connection
 from tenure.admin.client import ask_status
-from tenure.coordinator import clock, remote
-from tenure.coordinator.connection import Connection
-from tenure.coordinator.sessions import Session
 from tenure.errors import (
     Closed,
     Conflict,

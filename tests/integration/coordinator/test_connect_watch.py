@@ -11,7 +11,7 @@ import pytest
 from tests.integration.sharing.workers import until
 
 import tenure
-from tenure.coordinator.store import free_addresses
+from tenure.engine._opening import free_addresses
 from tenure.errors import Closed, Compacted, InvalidArgument
 from tenure.testing import Cluster
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import tenure
-from tenure.coordinator.store import free_addresses
+from tenure.engine._opening import free_addresses
 
 pytestmark = pytest.mark.timeout(120)
 

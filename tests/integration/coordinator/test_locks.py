@@ -16,10 +16,12 @@ import pytest
 from tests.slowness import took_less
 
 import tenure
+from tenure._api import locks
+from tenure._process import clock
+from tenure._remote import backend as remote
+from tenure._remote.connection import Connection
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
-from tenure.coordinator import clock, locks, remote
-from tenure.coordinator.connection import Connection
-from tenure.engine.addresses import dialled
+from tenure.engine._network.addresses import dialled
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 from tenure.testing import Cluster
 

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.slowness import took_less
 
-from tenure.coordinator.adapter_store import StoreSpace
+from tenure.adapters.space import StoreSpace
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
 from tenure.testing import Cluster
 

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import tenure
-from tenure.coordinator import encoding, portable
+from tenure._api import codec, codec_python
 
 CLIENT = """
 import asyncio, concurrent.futures.thread, os, secrets, socket, sys, time
@@ -89,16 +89,16 @@ NUMBER = st.integers(0, (1 << 64) - 1)
     writes=st.dictionaries(WORD, st.none() | st.tuples(WORD, NUMBER), max_size=3),
 )
 def test_both_encodings_agree(number, keys, ranges, writes):
-    def results(codec):
-        locks, transaction = codec.locks, codec.transaction
+    def results(one):
+        locks, transaction = one.locks, one.transaction
         return (
-            codec.encode(keys),
-            codec.decode(b"*4\r\n:-%d\r\n$2\r\n\r\n\r\n_\r\n*1\r\n+OK\r\n" % number),
+            one.encode(keys),
+            one.decode(b"*4\r\n:-%d\r\n$2\r\n\r\n\r\n_\r\n*1\r\n+OK\r\n" % number),
             transaction.encode(0, number, keys, ranges, writes),
-            transaction.decode(portable.pack(1, number)),
+            transaction.decode(codec_python.pack(1, number)),
             (transaction.DONE, transaction.CHANGED, transaction.FULL, locks.KEEP, locks.GIVE_BACK),
             locks.encode(locks.TAKE, b"".join(keys), number, 300, locks.FOR_EVER_MS),
-            locks.decode(portable.pack(number)),
+            locks.decode(codec_python.pack(number)),
         )
 
-    assert results(portable) == results(encoding)
+    assert results(codec_python) == results(codec)

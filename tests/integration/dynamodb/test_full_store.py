@@ -7,8 +7,8 @@ import pytest
 import tenure
 from dynamo import Database, Refusal, values
 from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.space import StoreSpace
 from tenure.config import Config
-from tenure.coordinator.adapter_store import StoreSpace
 
 FULL = "LimitExceededException"
 

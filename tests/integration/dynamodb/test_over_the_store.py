@@ -12,8 +12,8 @@ from tests.unit.dynamodb.test_updates import *  # noqa: F403
 import tenure
 from dynamo import Database
 from tenure.adapters.dynamodb import deduplication
+from tenure.adapters.space import StoreSpace
 from tenure.config import Config
-from tenure.coordinator.adapter_store import StoreSpace
 
 
 @pytest.fixture(scope="module")

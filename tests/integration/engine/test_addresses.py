@@ -9,7 +9,7 @@ from tests.ports import free_addresses
 
 from tenure.config import Config
 from tenure.engine import NativeEngine
-from tenure.engine import roster as rosters
+from tenure.engine._directory import members_file
 from tenure.errors import AddressUnavailable, InvalidArgument
 
 from .cluster import CLUSTER_ID, Dictionary
@@ -55,7 +55,7 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(three):
         three.engines[id].close()
         move(three, id)
         place = f"127.0.0.1:{three.engines[id].port}"
-        eventually(lambda: rosters.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
+        eventually(lambda: members_file.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
     three.leader(among=[1, 2]).propose(b"a=1")
     three.start(3)  # at its old address, and with the old addresses of all others
     eventually(lambda: all_connected(three))

@@ -14,7 +14,7 @@ from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import Change, MemberChange, Members, NativeEngine, State
-from tenure.engine import roster as rosters
+from tenure.engine._directory import members_file
 
 from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
 
@@ -185,7 +185,7 @@ def test_a_restart_remembers_the_group(grow):
     join(cluster, 2)
     cluster.engines[1].add_voter(2, cluster.joined[2])
     write(cluster, 120)  # snapshots cover the change, and the log forgets it
-    eventually(lambda: all(rosters.read(cluster.folder / str(id)).entry(2) for id in (1, 2)))
+    eventually(lambda: all(members_file.read(cluster.folder / str(id)).entry(2) for id in (1, 2)))
     for id in (1, 2):
         cluster.engines[id].close()
     cluster.start(1)

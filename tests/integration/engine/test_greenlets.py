@@ -57,7 +57,7 @@ def test_a_state_machine_in_python_and_callbacks_have_threads_of_their_own(tmp_p
     result = run(
         START
         + """
-from tenure.coordinator.store import free_addresses
+from tenure.engine._opening import free_addresses
 from tenure.engine import NativeEngine
 
 class Upper:
@@ -83,7 +83,7 @@ def test_a_timeout_of_gevent_ends_the_wait_and_the_next_call_works(tmp_path):
         START
         + """
 from threading import Event
-from tenure.coordinator.store import free_addresses
+from tenure.engine._opening import free_addresses
 from tenure.engine import NativeEngine
 from tenure.errors import OutcomeUnknown
 

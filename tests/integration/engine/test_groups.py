@@ -14,7 +14,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.engine import NativeEngine, State
-from tenure.engine.recovery import recover
+from tenure.engine._directory.recovery import recover
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
 

@@ -16,7 +16,7 @@ from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import Engine, LeaseProvider, LeaseReader, Members, NativeEngine, State, native
-from tenure.engine.first_release import EarlierCalls
+from tenure.engine._runtime.first_release import EarlierCalls
 
 from .cluster import CLUSTER_ID, FAST, Dictionary
 

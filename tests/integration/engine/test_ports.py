@@ -6,7 +6,7 @@ import pytest
 from tests.ports import free_port
 
 from tenure.cli.demo_cluster import DemoCluster
-from tenure.engine import ports
+from tenure.engine._network import ports
 from tenure.errors import AddressUnavailable
 from tenure.testing import Cluster
 

@@ -10,7 +10,7 @@ import pytest
 from tests.slowness import took_less
 
 from tenure.config import Config
-from tenure.engine.outcome import Code
+from tenure.engine._runtime.outcome import Code
 from tenure.errors import Closed, Timeout
 
 from .cluster import Cluster

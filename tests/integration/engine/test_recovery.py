@@ -12,7 +12,7 @@ from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
-from tenure.engine.recovery import recover, survey
+from tenure.engine._directory.recovery import recover, survey
 from tenure.errors import ForeignCluster, InvalidArgument
 
 from .cluster import CLUSTER_ID, FAST

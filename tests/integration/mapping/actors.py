@@ -19,9 +19,9 @@ from tenure._store.attached import Reader
 from tenure._store.machine import KeyValueMachine
 from tenure._store.watching import await_change, journal_version
 from tenure.config import Config
-from tenure.coordinator.member_store import Store
 from tenure.engine import NativeEngine
 from tenure.errors import ForkedProcess
+from tenure.store import Store
 
 PATIENCE_S = 60.0
 KEYS = [b"key:%04d" % number for number in range(1000)]

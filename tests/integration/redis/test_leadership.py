@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from tests.slowness import took_less
 
 from tenure._host.python.host_core import CHANGE, TRANSFER, HostCore
-from tenure.engine.outcome import OK
+from tenure.engine._runtime.outcome import OK
 
 from .cluster import cluster, wait_until
 from .wire import Status, Wire, encode

@@ -15,7 +15,7 @@ from tests.threads import threads_of
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
-from tenure.engine.redis_clients import MOST_IO_THREADS
+from tenure.engine._network.redis_clients import MOST_IO_THREADS
 from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until

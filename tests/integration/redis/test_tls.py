@@ -20,7 +20,7 @@ from certificates import Authority
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
-from tenure.engine.credentials import new_secret
+from tenure.engine._network.credentials import new_secret
 from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, wait_until

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 from tests.integration.cli.processes import wait_until
 
-from tenure.coordinator import commands
-from tenure.coordinator.clock import now_s
-from tenure.coordinator.services.limits import Limiter
+from tenure._api import commands
+from tenure._api.services.limits import Limiter
+from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, Timeout
 from tenure.testing import Cluster
 

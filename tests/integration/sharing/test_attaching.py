@@ -17,7 +17,7 @@ from tests.integration.sharing.workers import OPEN, until
 from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.sharing import attachment, channels, messages, socket_backend
+from tenure._shared import attachment, channels, messages, socket_backend
 from tenure.engine import State
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
 
@@ -236,7 +236,7 @@ os.waitpid(child, 0)
 
 def test_a_signal_handler_may_write_at_any_instant_of_a_write(holder):
     counts = holder.do("""
-from tenure.coordinator import sessions
+from tenure._api import sessions
 clock, handled = sessions.now_s, []
 def interrupted_clock():
     sessions.now_s = clock

@@ -17,7 +17,7 @@ from tests.ports import free_addresses
 from tests.slowness import took_less
 
 import tenure
-from tenure.coordinator.sharing import attachment, socket_backend
+from tenure._shared import attachment, socket_backend
 from tenure.errors import Timeout
 
 pytestmark = pytest.mark.timeout(120)

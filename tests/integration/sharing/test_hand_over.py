@@ -17,8 +17,8 @@ from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, unti
 from tests.ports import free_addresses
 
 import tenure
+from tenure._shared import link
 from tenure._storage.directory import identity_of
-from tenure.coordinator.sharing import link
 from tenure.errors import InvalidArgument, OutcomeUnknown, TooLarge
 
 pytestmark = pytest.mark.timeout(120)

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tenure.coordinator.sharing.channels import REPLY, AsyncChannel, Channel
+from tenure._shared.channels import REPLY, AsyncChannel, Channel
 
 pytestmark = pytest.mark.timeout(120)
 

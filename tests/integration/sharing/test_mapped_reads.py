@@ -14,7 +14,7 @@ from tests.integration.sharing.workers import OPEN, until
 from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.sharing.socket_backend import SocketBackend
+from tenure._shared.socket_backend import SocketBackend
 from tenure.errors import Closed
 
 MAPPED_STORES = "{line.split()[4] for line in open('/proc/self/maps') if 'tenure-store' in line} or None"
@@ -105,7 +105,7 @@ def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
     until(lambda: former not in (idle.do(MAPPED_STORES) or {former}))
 
 
-@pytest.mark.parametrize("differs", ["_store.attached.LAYOUT", "coordinator.sharing.attachment.__version__"])
+@pytest.mark.parametrize("differs", ["_store.attached.LAYOUT", "_shared.attachment.__version__"])
 def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, monkeypatch, caplog, differs):
     monkeypatch.setattr(f"tenure.{differs}", 0)
     with tenure.open(directory, shared=True) as store:

@@ -12,7 +12,7 @@ import pytest
 from tests.ports import free_addresses
 
 import tenure
-from tenure.engine import recovery
+from tenure.engine._directory import recovery
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for two users")]
 

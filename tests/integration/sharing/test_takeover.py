@@ -17,7 +17,7 @@ from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, unti
 from tests.ports import free_addresses
 
 import tenure
-from tenure.coordinator.sharing import link
+from tenure._shared import link
 from tenure.errors import MemberFailed, OutcomeUnknown, Timeout
 
 pytestmark = pytest.mark.timeout(120)
@@ -153,9 +153,9 @@ def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, m
 
 
 def test_the_keeper_starts_without_slow_imports():
-    program = "import sys, tenure.coordinator.sharing.keeping; print(*sys.modules)"
+    program = "import sys, tenure._shared.keeper; print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True).stdout.split()
-    assert not {"asyncio", "ssl", "tenure.coordinator.keyvalue"} & set(modules)
+    assert not {"asyncio", "ssl", "tenure._api.keyvalue"} & set(modules)
 
 
 def test_a_holder_that_cannot_write_files_says_so_and_can_be_replaced(holder, directory, caplog):

@@ -25,7 +25,7 @@ from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
 
 import tenure
-from tenure.engine.replacement import MOST_A_DAY
+from tenure.engine._membership.replacement import MOST_A_DAY
 from tenure.errors import TenureError
 from tenure.sim.history import read_history
 

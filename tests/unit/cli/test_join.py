@@ -13,9 +13,9 @@ from tenure.admin import AdminClient, AdminServer, MemberControl
 from tenure.cli import join
 from tenure.cli.join import Joiner, invitation_json, invite, joining_settings
 from tenure.cli.settings import MemberAddresses, parse_settings
-from tenure.engine import roster as rosters
-from tenure.engine.cluster_name import cluster_uuid
-from tenure.engine.roster import Roster
+from tenure.engine._directory import members_file
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._directory.members_file import Roster
 from tenure.errors import (
     AlreadyMember,
     ChangeInProgress,
@@ -49,7 +49,7 @@ class Cluster:
         table = {"cluster": name, "members": {str(id): {"peer": peer} for id, peer in PEERS.items()}}
         self.settings = parse_settings(table, member_id=1, directory=str(folder / "1"), overrides={"tick_s": "0.02"})
         self.settings.directory.mkdir()
-        rosters.write(self.settings.directory, Roster.beginning(cluster_uuid(name), PEERS), sync=False)
+        members_file.write(self.settings.directory, Roster.beginning(cluster_uuid(name), PEERS), sync=False)
         control = MemberControl(
             self.engine, admins={2: "127.0.0.1:7202"}, cluster=lambda: invitation_json(self.settings)
         )
@@ -114,7 +114,7 @@ def test_own_settings_win(cluster, tmp_path):
 
 def test_a_name_that_does_not_make_the_identity_gives_way_to_it(cluster, tmp_path):
     other = uuid.uuid4()
-    rosters.write(cluster.settings.directory, Roster.beginning(other, PEERS), sync=False)
+    members_file.write(cluster.settings.directory, Roster.beginning(other, PEERS), sync=False)
     settings, _ = newcomer(tmp_path, cluster.admin)
     assert cluster_uuid(settings.cluster) == other
 
@@ -139,7 +139,7 @@ def test_an_empty_directory_is_refused_under_an_id_that_was_used(cluster, tmp_pa
         newcomer(tmp_path, cluster.admin, member_id=3)
     cluster.engine.voters.discard(3)
     directory = cluster.settings.directory
-    rosters.write(directory, rosters.read(directory).with_entry(3, None, 9), sync=False)
+    members_file.write(directory, members_file.read(directory).with_entry(3, None, 9), sync=False)
     with pytest.raises(AlreadyMember, match="was removed"):
         newcomer(tmp_path, cluster.admin, member_id=3)
 

@@ -6,10 +6,10 @@ import pickle
 import pytest
 
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
-from tenure.engine import applying
-from tenure.engine.applying import ApplyPump
-from tenure.engine.lifecycle import Lifecycle
-from tenure.engine.outcome import Code
+from tenure.engine._runtime import applying
+from tenure.engine._runtime.applying import ApplyPump
+from tenure.engine._runtime.lifecycle import Lifecycle
+from tenure.engine._runtime.outcome import Code
 from tenure.errors import InvalidArgument, Refused
 from tenure.machine import CheckedMachine, Command, refusal_from_bytes, refusal_to_bytes
 

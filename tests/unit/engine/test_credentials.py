@@ -13,8 +13,8 @@ import pytest
 
 from certificates import Authority
 from tenure.config import Config
-from tenure.engine.certificates import certificate_notices, expiry_of
-from tenure.engine.credentials import Credentials, derived, new_secret, read_secrets
+from tenure.engine._network.certificates import certificate_notices, expiry_of
+from tenure.engine._network.credentials import Credentials, derived, new_secret, read_secrets
 from tenure.errors import CredentialsError, InvalidArgument
 
 

@@ -24,12 +24,13 @@ from tenure._storage.wal import WriteAheadLog, crc32c
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import StoreByHand
 from tenure.cli.app import app
-from tenure.engine import exchange, roster
-from tenure.engine.first_store import is_first, pending, upgrade
-from tenure.engine.first_store import upgrade as package_upgrade
-from tenure.engine.first_store.commands import Flag, Opcode, parse
-from tenure.engine.first_store.effects import entry
-from tenure.engine.first_store.state import FirstStore
+from tenure.engine._directory import members_file as roster
+from tenure.engine._directory import swap
+from tenure.engine._directory.first_store import is_first, pending, upgrade
+from tenure.engine._directory.first_store import upgrade as package_upgrade
+from tenure.engine._directory.first_store.commands import Flag, Opcode, parse
+from tenure.engine._directory.first_store.effects import entry
+from tenure.engine._directory.first_store.state import FirstStore
 from tenure.engine.native import NativeEngine
 
 CLUSTER = uuid.UUID("5f0c9d9e-7f6b-4f0e-9d5a-0c7c3f1c2b11")
@@ -400,7 +401,7 @@ def cut_after(monkeypatch, steps: int) -> list[str]:
     module = upgrade_module()
     monkeypatch.setattr(Path, "rename", step("rename", Path.rename))
     monkeypatch.setattr(Path, "replace", step("replace", Path.replace))
-    monkeypatch.setattr(exchange, "sync_directory", step("sync", lambda _: None))
+    monkeypatch.setattr(swap, "sync_directory", step("sync", lambda _: None))
     monkeypatch.setattr(module, "sync_directory", step("sync", lambda _: None))
     monkeypatch.setattr(module, "copy_snapshot", step("snapshot", module.copy_snapshot))
     monkeypatch.setattr(module, "build", step("build", module.build))

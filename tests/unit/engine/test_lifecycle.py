@@ -13,8 +13,8 @@ import time
 import pytest
 from tests.slowness import took_less
 
-from tenure.engine import lifecycle as module
-from tenure.engine.lifecycle import Lifecycle
+from tenure.engine._runtime import lifecycle as module
+from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 from .fake_core import FakeCore

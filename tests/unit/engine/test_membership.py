@@ -6,9 +6,9 @@ import uuid
 
 import pytest
 
-from tenure.engine.membership import GroupMembership
+from tenure.engine._directory.members_file import Roster
+from tenure.engine._membership.changes import GroupMembership
 from tenure.engine.protocol import Change, MemberChange
-from tenure.engine.roster import Roster
 from tenure.errors import Closed, OutcomeUnknown, Overloaded, Timeout
 
 NEVER = -1

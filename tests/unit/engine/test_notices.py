@@ -9,9 +9,9 @@ import pytest
 
 from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
-from tenure.engine import builds
-from tenure.engine.membership_status import Handshake, Other, Report, Situation, notices_of
-from tenure.engine.wall_clock import clock_notices
+from tenure.engine._directory import version_file
+from tenure.engine._membership.status import Handshake, Other, Report, Situation, notices_of
+from tenure.engine._runtime.wall_clock import clock_notices
 
 MEMBER, OTHER = 1, 2
 
@@ -42,10 +42,10 @@ def test_a_wall_clock_that_is_off_is_told(monkeypatch: pytest.MonkeyPatch, ahead
 
 
 def test_a_directory_says_which_version_wrote_to_it_last(tmp_path: Path) -> None:
-    assert builds.written_by(tmp_path) is None
-    (tmp_path / builds.FILE_NAME).write_text("0.0.1\n")
-    assert builds.written_by(tmp_path) == "0.0.1"
-    builds.note_build(tmp_path, sync=False)
-    assert builds.written_by(tmp_path) == __version__
-    (tmp_path / builds.FILE_NAME).write_bytes(b"\xff\xfe")
-    assert builds.written_by(tmp_path) is None
+    assert version_file.written_by(tmp_path) is None
+    (tmp_path / version_file.FILE_NAME).write_text("0.0.1\n")
+    assert version_file.written_by(tmp_path) == "0.0.1"
+    version_file.note_build(tmp_path, sync=False)
+    assert version_file.written_by(tmp_path) == __version__
+    (tmp_path / version_file.FILE_NAME).write_bytes(b"\xff\xfe")
+    assert version_file.written_by(tmp_path) is None

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from tenure import errors
-from tenure.engine.outcome import Call, Code, Outcomes, failure_name, is_transient, opening_error, timed_out
+from tenure.engine._runtime.outcome import Call, Code, Outcomes, failure_name, is_transient, opening_error, timed_out
 
 ROOT = Path(__file__).parents[3]
 ADDRESSES = {1: "127.0.0.1:7001", 2: "127.0.0.1:7002"}

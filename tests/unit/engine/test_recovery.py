@@ -13,8 +13,9 @@ from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine import exchange, recovery, roster
-from tenure.engine.recovery import pending, recover, survey
+from tenure.engine._directory import members_file as roster
+from tenure.engine._directory import recovery, swap
+from tenure.engine._directory.recovery import pending, recover, survey
 from tenure.errors import (
     CorruptLog,
     DirectoryLocked,
@@ -196,7 +197,7 @@ def cut_after(monkeypatch, steps: int) -> list[str]:
     monkeypatch.setattr(Path, "rename", step("rename", Path.rename))
     monkeypatch.setattr(Path, "replace", step("replace", Path.replace))
     monkeypatch.setattr(recovery, "sync_directory", step("sync", recovery.sync_directory))
-    monkeypatch.setattr(exchange, "sync_directory", step("sync", exchange.sync_directory))
+    monkeypatch.setattr(swap, "sync_directory", step("sync", swap.sync_directory))
     monkeypatch.setattr(recovery.shutil, "rmtree", step("rmtree", shutil.rmtree))
     monkeypatch.setattr(recovery, "copy_log", step("copy_log", recovery.copy_log))
     monkeypatch.setattr(recovery, "copy_snapshots", step("copy_snapshots", recovery.copy_snapshots))

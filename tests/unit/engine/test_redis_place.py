@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure.engine.redis_clients import redis_place
+from tenure.engine._network.redis_clients import redis_place
 from tenure.errors import InvalidArgument
 
 

@@ -4,10 +4,11 @@ import time
 
 import pytest
 
+from tenure._api import commands
 from tenure._redis import codec  # noqa: F401 - teaches the store its language
 from tenure._store.reading import UNDECIDED
 from tenure._store.store_by_hand import HostByHand
-from tenure.coordinator import KeyValueMachine, commands
+from tenure.coordinator import KeyValueMachine
 
 LED, CONFIRMED, SETTLED = range(3)
 

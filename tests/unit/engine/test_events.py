@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from tenure.engine.lifecycle import Lifecycle
-from tenure.engine.pumps import EventPump
+from tenure.engine._runtime.events import EventPump
+from tenure.engine._runtime.lifecycle import Lifecycle
 
 from .fake_core import FakeCore
 

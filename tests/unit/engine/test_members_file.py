@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tenure.engine import roster as module
-from tenure.engine.roster import Roster, RosterEntry, read, write
+from tenure.engine._directory import members_file as module
+from tenure.engine._directory.members_file import Roster, RosterEntry, read, write
 from tenure.errors import InvalidArgument, NewerFormat, StorageError
 
 CLUSTER = uuid.UUID("5f0c9d9e-7f6b-4f0e-9d5a-0c7c3f1c2b11")

@@ -1,0 +1,121 @@
+"""Which modules are public, and that the import paths of every release still work."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import pkgutil
+import pydoc
+import subprocess
+import sys
+import typing
+from datetime import UTC, datetime
+from unittest import mock
+
+import pytest
+from tests.surface.python_names import documented_modules
+from tests.surface.recordings import offered
+from tests.tree import ROOT
+
+import tenure
+from tenure._compat.paths import MOVED, RECORDED
+
+# A page of the manual names each of these, so every release promises it. All other modules are private.
+PUBLIC = {
+    "tenure.adapters.dynamodb",
+    "tenure.admin",
+    "tenure.config",
+    "tenure.coordinator",
+    "tenure.engine",
+    "tenure.errors",
+    "tenure.keeper",
+    "tenure.machine",
+    "tenure.migration",
+    "tenure.sim",
+    "tenure.testing",
+}
+IMPORT_EACH = """
+import json, os, sys
+import tenure
+
+failed = []
+for name in json.load(sys.stdin):  # each in a child, which has imported none of the others
+    if os.fork() == 0:
+        exec(f"import {name}; from {name} import *; {name}.__name__")
+        os._exit(0)
+    if os.wait()[1]:
+        failed.append(name)
+print(failed)
+"""
+
+
+def is_source(module: str) -> bool:
+    path = (ROOT / "src").joinpath(*module.split("."))
+    return path.with_suffix(".py").exists() or (path / "__init__.py").exists()
+
+
+def test_the_manual_names_only_the_public_modules():
+    named = {name for name in documented_modules(ROOT) if is_source(name) and "._" not in name}
+    assert named - {"tenure"} == PUBLIC
+
+
+def test_no_file_hides_a_row_of_the_table():
+    assert [module for module in MOVED if is_source(module)] == []
+
+
+@pytest.mark.long
+@pytest.mark.every_share
+@pytest.mark.timeout(300)
+def test_every_old_module_can_be_the_first_import():
+    command = [sys.executable, "-c", IMPORT_EACH]
+    ran = subprocess.run(command, input=json.dumps(list(MOVED)), capture_output=True, text=True, check=True)
+    assert ran.stdout == "[]\n", ran.stderr
+
+
+def test_every_promised_name_of_a_moved_module_can_be_imported():
+    promised = {tuple(name.rsplit(".", 1)) for name in offered()["python"]}
+    moved = {(module, name) for module, name in promised if module in MOVED}
+    assert {module for module, _ in moved} == set(RECORDED) - {"tenure.coordinator.services"}
+    for module, name in moved:
+        assert pkgutil.resolve_name(f"{module}:{name}").__name__ == name
+
+
+def test_an_old_path_leads_to_the_same_objects():
+    from tenure.coordinator.store import Store, open  # noqa: A004
+
+    assert (Store, open) == (tenure.Store, tenure.open)
+    with mock.patch("tenure.coordinator.keyvalue.BREATH", 7):
+        assert pydoc.locate("tenure._api.keyvalue.BREATH") == 7
+    assert tenure.coordinator.locks.Lock is tenure.Lock
+    with pytest.raises(ModuleNotFoundError):
+        pkgutil.resolve_name("tenure.coordinator.never:name")
+
+
+@pytest.mark.parametrize(
+    ("record", "old_module"),
+    [
+        (tenure.Change(b"k", None, 1, 0), b"tenure.coordinator.watching"),
+        (tenure.Decision(allowed=True, remaining=1, retry_after=0.0), b"tenure.coordinator.services.limits"),
+        (
+            tenure.LastRun(datetime(2030, 1, 1, tzinfo=UTC), "done", 1, 2, None),
+            b"tenure.coordinator.services.schedules",
+        ),
+    ],
+)
+def test_pickles_name_a_module_that_earlier_releases_have(record, old_module):
+    pickled = pickle.dumps(record, 2)
+    assert b"ctenure.coordinator\n" in pickled
+    assert pickle.loads(pickled) == pickle.loads(pickled.replace(b"tenure.coordinator", old_module)) == record
+    assert typing.get_type_hints(type(record))  # as pydantic does for a response
+
+
+def test_tenure_exports_every_class_that_a_call_returns():
+    from tenure import coordinator
+
+    assert set(coordinator.__all__) - set(tenure.__all__) == {
+        "Coordinator",
+        "KeyValueMachine",
+        "ShardedCoordinator",
+        "ShardedKeyValue",
+    }
+    assert all(hasattr(tenure, name) for name in tenure.__all__)
