@@ -16,10 +16,14 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from tenure._api.watchers import Alarm
+    from tenure._api.watchers import Watchers
     from tenure._store.reading import View
 
-__all__ = ["Backend", "BackendSource", "backend_of"]
+__all__ = ["ANY_FATE", "DIAGNOSIS_KEPT_S", "DIAGNOSIS_S", "Backend", "BackendSource", "backend_of"]
+
+ANY_FATE = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
+DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
+DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
 
 
 class Backend(ABC):
@@ -50,8 +54,8 @@ class Backend(ABC):
         return
 
     @abstractmethod
-    def obstacle(self) -> str:
-        """Return what keeps calls from being answered, as a suffix for an error message. It may wait 0.1 s."""
+    def diagnosis(self) -> str:
+        """Return what keeps calls from being answered, as a suffix for an error message. It may wait a little."""
 
     # ------------------------------------------------------------------------------------------------------ the leader
 
@@ -89,7 +93,7 @@ class Backend(ABC):
         return None
 
     @property
-    def watchers(self) -> Alarm:
+    def watchers(self) -> Watchers:
         """The watchers of the replica."""
         raise NotImplementedError("a backend with a replica must have watchers")
 

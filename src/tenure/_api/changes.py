@@ -11,9 +11,9 @@ from typing import Any, NamedTuple, TypeAlias
 from tenure._api.json_values import from_json
 from tenure._compat.pickles import pickled_as_part_of
 
-__all__ = ["Change", "Place"]
+__all__ = ["Change", "Cursor"]
 
-Place: TypeAlias = "int | tuple[int, int]"
+Cursor: TypeAlias = "int | tuple[int, int]"
 
 
 @pickled_as_part_of("tenure.coordinator")

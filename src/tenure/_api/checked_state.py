@@ -21,7 +21,7 @@ NEWEST_VERSION = (b"TENURE.READ", transaction.encode(0, 0, {}, [], {}), b"", b""
 
 
 class CheckedState:
-    """A `HeldState` of database 0 whose reads raise `Conflict` once something that was read has changed."""
+    """A `PinnedState` of database 0 whose reads raise `Conflict` once something that was read has changed."""
 
     def __init__(self, backend: Backend, timeout_s: float | None) -> None:
         self._backend = backend
@@ -37,13 +37,13 @@ class CheckedState:
 
     def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
         footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
-        words = [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
-        reply: list[Any] = self._backend.query(words, self._timeout_s)
+        arguments = [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
+        reply: list[Any] = self._backend.query(arguments, self._timeout_s)
         self._version = reply[-3 if most else 0]
         return reply
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """See `HeldState`."""
+        """See `PinnedState`."""
         found = self._ask(key, key + b"\0", b"+", 1)[:-3]
         self._keys[key] = bool(found)
         if found and found[1] is None:
@@ -51,13 +51,13 @@ class CheckedState:
         return found[1] if found else None
 
     def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """See `HeldState`."""
+        """See `PinnedState`."""
         return 0 if end == b"" else int(self._ask(first, end, b"+", 0)[1])
 
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """See `HeldState`."""
+        """See `PinnedState`."""
         if end == b"":
             return [], None
         *found, _, passed, more = self._ask(first, end, b"-" if backwards else b"+", most)

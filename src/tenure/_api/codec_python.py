@@ -97,8 +97,8 @@ def unpack(answer: bytes, count: int) -> tuple[int, ...]:
 
 def encode(arguments: Iterable[bytes], database: int = 0, protocol: int = 3) -> bytes:
     """Encode a Redis command as a request."""
-    words = list(arguments)
-    return pack(REDIS, protocol, database, len(words), *words)
+    arguments = list(arguments)
+    return pack(REDIS, protocol, database, len(arguments), *arguments)
 
 
 def decode(reply: bytes) -> Any:
@@ -127,8 +127,8 @@ def next_reply(stream: io.BytesIO) -> Any:
     raise ValueError("the member's reply is malformed")
 
 
-def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, patience_ms: int = 0) -> bytes:
-    return pack(LOCK, kind, name, holder, ttl_ms, patience_ms)
+def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, wait_ms: int = 0) -> bytes:
+    return pack(LOCK, kind, name, holder, ttl_ms, wait_ms)
 
 
 def encode_numbered(session: int, number: int, below: int, request: bytes) -> bytes:

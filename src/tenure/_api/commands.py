@@ -43,10 +43,10 @@ def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # n
 
 def set_many(pairs: Pairs) -> bytes:
     """Build the request that sets several keys atomically."""
-    words = [b"MSET"]
+    arguments = [b"MSET"]
     for key, value in pairs.items():
-        words += (key_bytes(key), value_bytes(value))
-    return encode(words)
+        arguments += (key_bytes(key), value_bytes(value))
+    return encode(arguments)
 
 
 def set_if_absent(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:
@@ -73,10 +73,10 @@ def increment(key: Key, delta: int) -> bytes:
 
 def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
     """Add to several numbers. Each comes as its key, the amount, and the TTL in milliseconds if it has none yet."""
-    words = [b"TENURE.COUNT"]
+    arguments = [b"TENURE.COUNT"]
     for key, delta, first_ttl_ms in counters:
-        words += (key, b"%d" % delta, b"%d" % first_ttl_ms)
-    return encode(words)
+        arguments += (key, b"%d" % delta, b"%d" % first_ttl_ms)
+    return encode(arguments)
 
 
 def increment_with_ttl(key: Key, delta: int, ex: float) -> bytes:
@@ -196,7 +196,7 @@ def key_bytes(key: Key) -> bytes:
     return as_bytes("key", key, "a key is bytes or text")
 
 
-def several(keys: Iterable[Key]) -> list[bytes]:
+def key_list(keys: Iterable[Key]) -> list[bytes]:
     """Convert keys to bytes. A single key is refused, so that it is not mistaken for a list of characters."""
     if isinstance(keys, str | bytes):
         raise InvalidArgument(f"keys: expected several keys in a list: [{keys!r}]", field="keys")
@@ -279,7 +279,7 @@ def checked_delta(delta: int) -> int:
     return delta
 
 
-def whole(answer: Any) -> int:
+def as_int(answer: Any) -> int:
     """Check that an answer is an integer, and return it."""
     if not isinstance(answer, int):
         raise TypeError(f"the store answered {answer!r} instead of a number")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure._api import reads
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.snapshots import Snapshot
-from tenure._api.views import Instant
+from tenure._api.views import ReadView
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -92,13 +92,13 @@ def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes],
 def snapshot(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
     """Take a snapshot of one of the groups."""
     state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout_s), 0.0)
-    return Snapshot(Instant(state), age, groups)
+    return Snapshot(ReadView(state), age, groups)
 
 
 async def snapshot_async(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
     """See `snapshot`."""
     state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout_s), 0.0)
-    return Snapshot(Instant(state), age, groups)
+    return Snapshot(ReadView(state), age, groups)
 
 
 def items(

@@ -16,7 +16,17 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure._api import commands, key_reads, watching
 from tenure._api.codec import UNDECIDED, LeaseReads
-from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, outcome, seconds, several, whole
+from tenure._api.commands import (
+    REQUIRED,
+    as_int,
+    deadline_of,
+    key_bytes,
+    key_list,
+    left_of,
+    or_default,
+    outcome,
+    seconds,
+)
 from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
 from tenure._api.locks import AsyncLock, Lock
@@ -29,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
-    from tenure._api.changes import Change, Place
+    from tenure._api.changes import Change, Cursor
     from tenure._api.commands import Key, Pairs
     from tenure._api.groups import Groups
     from tenure._api.transactions import Transaction
@@ -84,7 +94,7 @@ class KeyValue(LeaseReads, ServiceCalls):
     ) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
         now = self._get_many_now(keys, timeout, max_age)
-        return key_reads.values(self._groups, several(keys), timeout, max_age) if now is UNDECIDED else now
+        return key_reads.values(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
     def exists(self, key: Key, *, timeout: float | None = None) -> bool:
         """Whether `key` has a value."""
@@ -155,8 +165,8 @@ class KeyValue(LeaseReads, ServiceCalls):
     def delete(self, *keys: Key, timeout: float | None = None) -> int:
         """Delete the keys. Returns how many existed."""
         deadline = deadline_of(timeout)
-        parts = self._groups.split(several(keys))
-        return sum(whole(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
+        parts = self._groups.split(key_list(keys))
+        return sum(as_int(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
 
     @overload
     def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...
@@ -176,11 +186,11 @@ class KeyValue(LeaseReads, ServiceCalls):
         """
         if ex is not None:
             return commands.counted(self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
-        return whole(self._write((key,), commands.increment(key, delta), timeout))
+        return as_int(self._write((key,), commands.increment(key, delta), timeout))
 
     def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
         """Append bytes to the value. Returns its new length."""
-        return whole(self._write((key,), commands.append(key, value), timeout))
+        return as_int(self._write((key,), commands.append(key, value), timeout))
 
     def compare_and_set(
         self,
@@ -249,7 +259,7 @@ class KeyValue(LeaseReads, ServiceCalls):
 
     # --------------------------------------------------------------------------------------------- watching, locks
 
-    def watch(self, prefix: Key = b"", *, after: Place | None = None) -> Iterator[Change]:
+    def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> Iterator[Change]:
         """Return every change of the keys that begin with `prefix`, once and in order, and wait for the next one.
 
         Several appends to a key, or renames of it, may be reported as one change. Collections are not reported.
@@ -405,7 +415,7 @@ class AsyncKeyValue(AsyncServiceCalls):
     ) -> list[bytes | None]:
         """As `KeyValue.get_many`."""
         now = self._store._get_many_now(keys, timeout, max_age)
-        return await key_reads.values_async(self._groups, several(keys), timeout, max_age) if now is UNDECIDED else now
+        return await key_reads.values_async(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
     async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.exists`."""
@@ -482,8 +492,8 @@ class AsyncKeyValue(AsyncServiceCalls):
     async def delete(self, *keys: Key, timeout: float | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.delete`."""
         deadline = deadline_of(timeout)
-        parts = self._groups.split(several(keys))
-        return sum([whole(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
+        parts = self._groups.split(key_list(keys))
+        return sum([as_int(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
 
     @overload
     async def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...  # noqa: ASYNC109
@@ -506,11 +516,11 @@ class AsyncKeyValue(AsyncServiceCalls):
             return commands.counted(
                 (await self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout))[0]
             )[0]
-        return whole(await self._write((key,), commands.increment(key, delta), timeout))
+        return as_int(await self._write((key,), commands.increment(key, delta), timeout))
 
     async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.append`."""
-        return whole(await self._write((key,), commands.append(key, value), timeout))
+        return as_int(await self._write((key,), commands.append(key, value), timeout))
 
     async def compare_and_set(
         self,
@@ -558,7 +568,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         """As `KeyValue.run`; `function` may be a coroutine function."""
         return await self.transactions.run_async(function, timeout)
 
-    async def watch(self, prefix: Key = b"", *, after: Place | None = None) -> AsyncIterator[Change]:
+    async def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncIterator[Change]:
         """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
         async for change in watching.watch_async(self._groups.only("watch"), *span(prefix, None, None), after):
             yield change

@@ -90,9 +90,9 @@ class Claim:
         """Return a new claim for the same lock."""
         return Claim(self._name, self._ttl)
 
-    def ask(self, kind: int, patience_ms: int = 0) -> bytes:
+    def ask(self, kind: int, wait_ms: int = 0) -> bytes:
         """Build a request for this lock."""
-        return locks.encode(kind, self._name, self.holder, self._ttl_ms, patience_ms)
+        return locks.encode(kind, self._name, self.holder, self._ttl_ms, wait_ms)
 
     def take(self, timeout: float | None) -> Steps:
         """Get it, within `timeout` seconds.

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure._api.backend import Backend
-    from tenure._api.views import HeldState
+    from tenure._api.views import PinnedState
     from tenure._store.reading import View
 
 __all__ = [
@@ -91,7 +91,7 @@ async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout_s:
 # --------------------------------------------------------------------------------------------------------- whole states
 
 
-def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -> HeldState:
+def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -> PinnedState:
     """Return a state that shows every acknowledged write and no expired key."""
     view = backend.fence(deadline := deadline_of(timeout_s))
     if view is not None:
@@ -105,7 +105,7 @@ def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -
     return CheckedState(backend, timeout_s)
 
 
-async def newest_state_async(backend: Backend, timeout_s: float | None, database: int = 0) -> HeldState:
+async def newest_state_async(backend: Backend, timeout_s: float | None, database: int = 0) -> PinnedState:
     """See `newest_state`."""
     view = await backend.fence_async(deadline := deadline_of(timeout_s))
     if view is not None:
@@ -121,7 +121,7 @@ async def newest_state_async(backend: Backend, timeout_s: float | None, database
     return CheckedState(backend, timeout_s)
 
 
-def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> HeldState | None:
+def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> PinnedState | None:
     """Return the newest state, or the replica's present one if not `fenced`. Return None instead of waiting."""
     backend.check()
     if (view := backend.view(leased=fenced)) is None:
@@ -130,7 +130,7 @@ def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> HeldState
     return state if not fenced or state.is_settled(database) else None
 
 
-def recent_state(backend: Backend, max_age: float | None) -> tuple[HeldState, float] | None:
+def recent_state(backend: Backend, max_age: float | None) -> tuple[PinnedState, float] | None:
     """Return the replica's state and its age, if that is known to be below `max_age`."""
     if max_age is None:
         return None

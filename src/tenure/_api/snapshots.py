@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
-    from tenure._api.views import Instant
+    from tenure._api.views import ReadView
 
 __all__ = ["Snapshot", "span"]
 
@@ -46,8 +46,8 @@ class Snapshot:
     read before is unchanged, and raises `Conflict` after that.
     """
 
-    def __init__(self, instant: Instant | None, age: float = 0.0, groups: Groups | None = None) -> None:
-        self._instant = instant
+    def __init__(self, instant: ReadView | None, age: float = 0.0, groups: Groups | None = None) -> None:
+        self._view = instant
         self._age = age
         self._groups = None if groups is None or groups.sole is not None else groups  # None: no key needs a check
 
@@ -118,7 +118,7 @@ class Snapshot:
 
     def close(self) -> None:
         """Release the snapshot. May be called repeatedly."""
-        self._instant = None
+        self._view = None
 
     def __enter__(self) -> Self:
         self._open()
@@ -127,8 +127,8 @@ class Snapshot:
     def __exit__(self, *exc_info: Any) -> None:
         self.close()
 
-    def _open(self, key: bytes | None = None) -> Instant:
+    def _open(self, key: bytes | None = None) -> ReadView:
         """Return what serves a call, which concerns `key`."""
-        if self._instant is None:
+        if self._view is None:
             raise Closed("this snapshot or transaction is not open")
-        return self._instant
+        return self._view

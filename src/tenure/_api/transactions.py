@@ -21,7 +21,7 @@ from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_d
 from tenure._api.groups import groups_of, tag_of
 from tenure._api.json_values import JsonTransaction
 from tenure._api.snapshots import Snapshot
-from tenure._api.views import Draft, Instant
+from tenure._api.views import ReadView, WriteBuffer
 from tenure._process.forks import PerProcess
 from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend, BackendSource
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
-    from tenure._api.views import HeldState
+    from tenure._api.views import PinnedState
     from tenure._store.machine import KeyValueMachine
 
 __all__ = ["Transaction", "Transactions"]
@@ -55,7 +55,7 @@ class Transaction(Snapshot):
         made: the version that its commit created; 0 if it changed nothing.
     """
 
-    _instant: Draft | None
+    _view: WriteBuffer | None
     made: int
 
     def __init__(
@@ -103,40 +103,40 @@ class Transaction(Snapshot):
             raise KeyError(key)
         self.delete(key)
 
-    def _writable(self, key: bytes) -> Draft:
+    def _writable(self, key: bytes) -> WriteBuffer:
         self._open(key)
         if self._groups is not None:
             self._groups.check_key(key)
-        assert self._instant is not None
-        return self._instant
+        assert self._view is not None
+        return self._view
 
-    def _end(self, kind: object) -> Draft | None:
+    def _end(self, kind: object) -> WriteBuffer | None:
         """End the transaction, and return what must be committed."""
-        draft, self._instant = self._instant, None
-        return draft if kind is None and draft is not None and draft.writes else None
+        buffer, self._view = self._view, None
+        return buffer if kind is None and buffer is not None and buffer.writes else None
 
     # With asyncio, only waiting for the leader suspends. Reads are local either way.
 
     def __enter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(reads.newest_state(self._backend, self._timeout))
+        self._view = WriteBuffer(reads.newest_state(self._backend, self._timeout))
         return self
 
     def __exit__(self, kind: object, *exc_info: Any) -> None:
-        draft = self._end(kind)
-        if draft is not None:
-            self.made = judged(draft, self._backend.send(draft.request(), left_of(self._deadline)))
+        buffer = self._end(kind)
+        if buffer is not None:
+            self.made = commit_version(buffer, self._backend.send(buffer.request(), left_of(self._deadline)))
 
     async def __aenter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._instant = Draft(await reads.newest_state_async(self._backend, self._timeout))
+        self._view = WriteBuffer(await reads.newest_state_async(self._backend, self._timeout))
         return self
 
     async def __aexit__(self, kind: object, *exc_info: Any) -> None:
-        draft = self._end(kind)
-        if draft is not None:
-            answer = await self._backend.send_async(draft.request(), left_of(self._deadline))
-            self.made = judged(draft, answer)
+        buffer = self._end(kind)
+        if buffer is not None:
+            answer = await self._backend.send_async(buffer.request(), left_of(self._deadline))
+            self.made = commit_version(buffer, answer)
 
 
 class RoutedTransaction(Transaction):
@@ -148,7 +148,7 @@ class RoutedTransaction(Transaction):
     def __init__(self, groups: Groups, timeout: float | None) -> None:
         super().__init__(groups, None, timeout)
         self._all = groups
-        self._states: dict[Backend, HeldState] | None = None  # None: it is not open, or it has its group
+        self._states: dict[Backend, PinnedState] | None = None  # None: it is not open, or it has its group
 
     def items(self, prefix: Key = b"", **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
         """See `Snapshot.items`. The prefix must contain a {tag}, so that all its keys are in one group."""
@@ -158,16 +158,18 @@ class RoutedTransaction(Transaction):
         self._writable(name)
         return super().items(name, **wanted)
 
-    def _open(self, key: bytes | None = None) -> Instant:
+    def _open(self, key: bytes | None = None) -> ReadView:
         if (states := self._states) is not None:
             if key is None:
                 raise SpansGroups(NEEDS_A_KEY, groups=len(self._all.backends))
             self._backend = backend = self._all.owner_of(key)
-            self._instant = Draft(states[backend] if states else reads.newest_state(backend, left_of(self._deadline)))
+            self._view = WriteBuffer(
+                states[backend] if states else reads.newest_state(backend, left_of(self._deadline))
+            )
             self._groups, self._states = self._all.of(key), None
         return super()._open()
 
-    def _end(self, kind: object) -> Draft | None:
+    def _end(self, kind: object) -> WriteBuffer | None:
         self._states = None
         return super()._end(kind)
 
@@ -182,7 +184,7 @@ class RoutedTransaction(Transaction):
         return self
 
 
-def judged(draft: Draft, answer: bytes) -> int:
+def commit_version(buffer: WriteBuffer, answer: bytes) -> int:
     """Return the version that a commit created.
 
     Raises:
@@ -191,7 +193,7 @@ def judged(draft: Draft, answer: bytes) -> int:
     """
     said, number = transaction.decode(answer)
     if said == transaction.CHANGED:
-        raise Conflict("something that was read has changed meanwhile", key=draft.read(number))
+        raise Conflict("something that was read has changed meanwhile", key=buffer.read(number))
     if said == transaction.FULL:
         raise StoreFull("the store has reached max_memory_bytes: delete keys, or raise the limit")
     return number
@@ -242,15 +244,15 @@ class Transactions:
 
         return await self._repeat(attempt, timeout_s)
 
-    async def write(self, function: Callable[[Draft], T], database: int) -> T:
+    async def write(self, function: Callable[[WriteBuffer], T], database: int) -> T:
         """The same for an adapter, which uses raw keys and values."""
         backend = self._groups.only("write")
 
         async def attempt(left_s: float | None) -> T:
-            draft = Draft(await reads.newest_state_async(backend, left_s, database), database)
-            answer = function(draft)
-            if draft.writes:
-                judged(draft, await backend.send_async(draft.request(), left_s))
+            buffer = WriteBuffer(await reads.newest_state_async(backend, left_s, database), database)
+            answer = function(buffer)
+            if buffer.writes:
+                commit_version(buffer, await backend.send_async(buffer.request(), left_s))
             return answer
 
         return await self._repeat(attempt, None)
@@ -259,17 +261,17 @@ class Transactions:
         """The group's date: Unix time in milliseconds."""
         return self._groups.only("date_ms").date_ms()
 
-    def instant_now(self, database: int, *, fenced: bool) -> Instant | None:
+    def instant_now(self, database: int, *, fenced: bool) -> ReadView | None:
         """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
         state = reads.state_now(self._groups.only("instant"), database, fenced=fenced)
-        return None if state is None else Instant(state, database)
+        return None if state is None else ReadView(state, database)
 
-    async def instant(self, database: int, *, fenced: bool) -> Instant:
+    async def instant(self, database: int, *, fenced: bool) -> ReadView:
         """The same, but waits if necessary."""
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now
-        return Instant(await reads.newest_state_async(self._groups.only("instant"), None, database), database)
+        return ReadView(await reads.newest_state_async(self._groups.only("instant"), None, database), database)
 
     async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
         deadline = deadline_of(timeout_s)

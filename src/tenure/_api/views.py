@@ -1,7 +1,7 @@
-"""`Instant` reads one state of the store, and `Draft` builds a transaction on top of it.
+"""`ReadView` reads one state of the store, and `WriteBuffer` builds a transaction on top of it.
 
-Keys and values are bytes, in byte order. `Draft` records its reads and writes, and encodes both in the request that the
-leader validates. Neither class waits, and neither is thread-safe.
+Keys and values are bytes, in byte order. `WriteBuffer` records its reads and writes, and encodes both in the request
+that the leader validates. Neither class waits, and neither is thread-safe.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from tenure._api.codec import transaction
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["Draft", "HeldState", "Instant"]
+__all__ = ["PinnedState", "ReadView", "WriteBuffer"]
 
 FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want only one key
 
 
-class HeldState(Protocol):
+class PinnedState(Protocol):
     """One committed state, readable as long as this object exists. A range is first <= key < end; None: no end."""
 
     @property
@@ -40,12 +40,12 @@ class HeldState(Protocol):
         """Return some keys and values of a range, and the bound of the next page; None after the last page."""
 
 
-class Instant:
+class ReadView:
     """The keys and values of one database as a committed state has them."""
 
     __slots__ = ("database", "state")
 
-    def __init__(self, state: HeldState, database: int = 0) -> None:
+    def __init__(self, state: PinnedState, database: int = 0) -> None:
         self.state = state
         self.database = database
 
@@ -70,12 +70,12 @@ class Instant:
             most = LATER_PAGES
 
 
-class Draft(Instant):
+class WriteBuffer(ReadView):
     """A transaction that is being written: its reads see its own writes."""
 
     __slots__ = ("_emptied", "_keys", "_ordered", "_ranges", "_writes")
 
-    def __init__(self, state: HeldState, database: int = 0) -> None:
+    def __init__(self, state: PinnedState, database: int = 0) -> None:
         super().__init__(state, database)
         self._keys: dict[bytes, bool] = {}
         self._ranges: list[tuple[bytes, bytes | None]] = []

@@ -1,4 +1,4 @@
-"""`Alarm`: watchers in a process that sees a member's memory.
+"""`Watchers`: watchers in a process that sees a member's memory.
 
 A watcher reads the journal of what the member has applied. One thread per store wakes the blocked watchers, and runs
 only while there are any.
@@ -20,10 +20,10 @@ from tenure.errors import Compacted, TenureError
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
 
-    from tenure._api.changes import Place
+    from tenure._api.changes import Cursor
     from tenure._store.reading import View
 
-__all__ = ["Alarm", "Watch"]
+__all__ = ["Watch", "Watchers"]
 
 POLL_S = 0.2  # between two checks whether the member has ended
 TAKEOVER_S = 0.01  # between two checks for the next holder
@@ -34,9 +34,9 @@ PAGE = 1000
 class Watch:
     """A watcher of a range of keys, which can move from one holder's journal to the next."""
 
-    def __init__(self, view: View, first: bytes, end: bytes | None, after: Place) -> None:
-        place = (after,) if isinstance(after, int) else after
-        self._watcher = Watcher(view, *place, first=first, end=end)
+    def __init__(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> None:
+        cursor = (after,) if isinstance(after, int) else after
+        self._watcher = Watcher(view, *cursor, first=first, end=end)
         self._using = threading.Lock()
         self._unread: list[tuple[int, int, bytes, bytes | None]] = []  # of a former holder's journal
         self._forgotten = False  # changes are missing after those
@@ -71,7 +71,7 @@ class Watch:
             return []
 
 
-class Alarm:
+class Watchers:
     """Wakes callers that wait for a store to change. Any thread."""
 
     def __init__(self, current: Callable[[], View | None], register: Callable[[Watch], None] | None = None) -> None:
@@ -85,15 +85,15 @@ class Alarm:
         self._waiting: set[Callable[[], object]] = set()
         self._thread: threading.Thread | None = None
 
-    def changes(self, view: View, first: bytes, end: bytes | None, after: Place) -> Iterator[Change]:
+    def changes(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> Iterator[Change]:
         """Return the changes in a range of keys after a cursor, without end."""
         return self._follow(self._begin(view, first, end, after))
 
-    def changes_async(self, view: View, first: bytes, end: bytes | None, after: Place) -> AsyncIterator[Change]:
+    def changes_async(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> AsyncIterator[Change]:
         """See `changes`."""
         return self._follow_async(self._begin(view, first, end, after))
 
-    def _begin(self, view: View, first: bytes, end: bytes | None, after: Place) -> Watch:
+    def _begin(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> Watch:
         watch = Watch(view, first, end, after)
         if self._register is not None:
             self._register(watch)
@@ -104,17 +104,17 @@ class Alarm:
             found = watch.take(self._current())
             yield from found
             time.sleep(0 if found else UNWOKEN_S)
-        bell = threading.Event()
-        self._add(bell.set)
+        woken = threading.Event()
+        self._add(woken.set)
         try:
             while True:
-                bell.clear()
+                woken.clear()
                 found = watch.take(self._current())
                 yield from found
                 if not found:
-                    bell.wait()
+                    woken.wait()
         finally:
-            self._remove(bell.set)
+            self._remove(woken.set)
 
     async def _follow_async(self, watch: Watch) -> AsyncIterator[Change]:
         while is_uwsgi_master():
@@ -122,34 +122,34 @@ class Alarm:
             for one in found:
                 yield one
             await asyncio.sleep(0 if found else UNWOKEN_S)
-        loop, bell = asyncio.get_running_loop(), asyncio.Event()
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
 
-        def ring() -> None:
-            loop.call_soon_threadsafe(bell.set)
+        def wake() -> None:
+            loop.call_soon_threadsafe(woken.set)
 
-        self._add(ring)
+        self._add(wake)
         try:
             while True:
-                bell.clear()
+                woken.clear()
                 found = watch.take(self._current())
                 for one in found:
                     yield one
                 if found:
                     await asyncio.sleep(0)
                 else:
-                    await bell.wait()
+                    await woken.wait()
         finally:
-            self._remove(ring)
+            self._remove(wake)
 
-    def _add(self, ring: Callable[[], object]) -> None:
+    def _add(self, wake: Callable[[], object]) -> None:
         with self._lock:
-            self._waiting.add(ring)
+            self._waiting.add(wake)
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="tenure-watch", daemon=True)
                 self._thread.start()
 
-    def _remove(self, ring: Callable[[], object]) -> None:
-        self._waiting.discard(ring)  # without the lock: a forked child finalises its parent's watchers, too
+    def _remove(self, wake: Callable[[], object]) -> None:
+        self._waiting.discard(wake)  # without the lock: a forked child finalises its parent's watchers, too
 
     def _wait(self, seen: tuple[View, int] | None) -> tuple[View, int] | None:
         """Wait a while for something other than `seen`. Returns the view and its version; None without a view."""
@@ -173,8 +173,8 @@ class Alarm:
                     self._thread = None
                     return
                 waiting = self._waiting.copy() if seen is None or seen != before else set()
-            for ring in waiting:
+            for wake in waiting:
                 try:
-                    ring()
+                    wake()
                 except RuntimeError:  # its event loop is closed
-                    self._remove(ring)
+                    self._remove(wake)

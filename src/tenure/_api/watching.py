@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
     from tenure._api.backend import Backend
-    from tenure._api.changes import Place
-    from tenure._api.views import HeldState
+    from tenure._api.changes import Cursor
+    from tenure._api.views import PinnedState
 
 __all__ = ["watch", "watch_async"]
 
@@ -31,7 +31,7 @@ WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
 SHORTEST_PAUSE_S, LONGEST_PAUSE_S = 0.002, 0.025  # between two polls of a watcher
 
 
-def watch(backend: Backend, first: bytes, end: bytes | None, after: Place | None) -> Iterator[Change]:
+def watch(backend: Backend, first: bytes, end: bytes | None, after: Cursor | None) -> Iterator[Change]:
     """Return every change in a range of keys after a cursor, or from now on. The iterator waits for more."""
     if after is None:
         after = reads.newest_state(backend, None).version
@@ -41,7 +41,7 @@ def watch(backend: Backend, first: bytes, end: bytes | None, after: Place | None
     return changes if view.version >= version_of(after) else with_checked_cursor(backend, after, changes)
 
 
-async def watch_async(backend: Backend, first: bytes, end: bytes | None, after: Place | None) -> AsyncIterator[Change]:
+async def watch_async(backend: Backend, first: bytes, end: bytes | None, after: Cursor | None) -> AsyncIterator[Change]:
     """See `watch`."""
     if (backend.view() or await backend.fence_async(None)) is not None:
         if after is None:
@@ -61,15 +61,15 @@ async def watch_async(backend: Backend, first: bytes, end: bytes | None, after: 
 # ------------------------------------------------------------------------------------------------------- with a replica
 
 
-def version_of(after: Place) -> int:
+def version_of(after: Cursor) -> int:
     return after if isinstance(after, int) else after[0]
 
 
-def has_reached(state: HeldState | None, after: Place) -> bool:
+def has_reached(state: PinnedState | None, after: Cursor) -> bool:
     return state is not None and state.version >= version_of(after)
 
 
-def with_checked_cursor(backend: Backend, after: Place, changes: Iterator[Change]) -> Iterator[Change]:
+def with_checked_cursor(backend: Backend, after: Cursor, changes: Iterator[Change]) -> Iterator[Change]:
     while not has_reached(reads.state_now(backend, fenced=False), after):
         with suppress(Timeout):  # a watcher outlasts an outage
             if has_reached(reads.newest_state(backend, None), after):
@@ -78,7 +78,7 @@ def with_checked_cursor(backend: Backend, after: Place, changes: Iterator[Change
     yield from changes
 
 
-async def check_cursor_async(backend: Backend, after: Place) -> None:
+async def check_cursor_async(backend: Backend, after: Cursor) -> None:
     while not has_reached(reads.state_now(backend, fenced=False), after):
         with suppress(Timeout):
             if has_reached(await reads.newest_state_async(backend, None), after):
@@ -92,18 +92,18 @@ async def check_cursor_async(backend: Backend, after: Place) -> None:
 class Poll:
     """A watcher that asks the leader for changes, less often while there are none. It outlasts any outage."""
 
-    def __init__(self, first: bytes, end: bytes | None, after: Place) -> None:
+    def __init__(self, first: bytes, end: bytes | None, after: Cursor) -> None:
         self._range = (first, end or b"")
-        self._place = (after, WHOLE) if isinstance(after, int) else after
+        self._cursor = (after, WHOLE) if isinstance(after, int) else after
         self._found: list[Any] = []
         self.pause_s = 0.0
 
     def command(self) -> list[bytes]:
-        return [b"TENURE.CHANGES", b"%d" % self._place[0], b"%d" % self._place[1], *self._range]
+        return [b"TENURE.CHANGES", b"%d" % self._cursor[0], b"%d" % self._cursor[1], *self._range]
 
     def note(self, reply: list[Any]) -> None:
         *self._found, version, number, more = reply
-        self._place = (version, number)
+        self._cursor = (version, number)
         self.pause_s = 0.0 if more or self._found else min(2 * self.pause_s + SHORTEST_PAUSE_S, LONGEST_PAUSE_S)
 
     def take(self) -> Iterator[Change]:

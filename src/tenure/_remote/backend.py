@@ -21,7 +21,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from tenure._api.backend import Backend
+from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend
 from tenure._api.codec import ReplyError, locks
 from tenure._api.commands import refusal
 from tenure._api.repetitions import as_repetition
@@ -32,7 +32,7 @@ from tenure._process.signals import is_from_signal_handler
 from tenure._remote.connection import Connection
 from tenure._remote.thread_pool import ThreadPool
 from tenure.config import check_seconds
-from tenure.engine._network.addresses import written
+from tenure.engine._network.addresses import format_address
 from tenure.errors import (
     Closed,
     CredentialsError,
@@ -50,11 +50,8 @@ if TYPE_CHECKING:
 __all__ = ["Remote"]
 
 PAUSE_S = 0.05
-EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
-EXPLANATION_KEPT_S = 1.0
 LAST_WORD_S = 0.25  # the longest that `close` waits for the group
 NO_LEADER_REASON = re.compile(rb"^no_leader_reason:(.*)\r$", re.MULTILINE)
-ANY_FATE = "it may take effect now, later or never"
 NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 # Replies that mean "not executed"; a retry or another member may succeed.
@@ -87,13 +84,13 @@ class Caller:
         self.has_gone = False
         self._blocked: Connection | None = None  # the connection on which it waits for a lock
 
-    def wait(self, connection: Connection, words: Sequence[bytes], timeout_s: float | None) -> Any:
+    def wait(self, connection: Connection, arguments: Sequence[bytes], timeout_s: float | None) -> Any:
         """The reply to a command that may wait for as long as the caller does."""
         self._blocked = connection
         if self.has_gone:
             connection.end()
         try:
-            return connection.ask(words, timeout_s)
+            return connection.ask(arguments, timeout_s)
         finally:
             self._blocked = None
 
@@ -141,12 +138,12 @@ class Remote(Backend):
         self._timeout_s = timeout_s
         self._own = PerProcess(Own)
         self._closed = False
-        self._obstacle = (0.0, "")  # until when it holds, and its text
+        self._diagnosis = (0.0, "")  # until when it holds, and its text
 
     @property
     def addresses(self) -> str:
         """The members' addresses, as `connect` takes them."""
-        return ",".join(written(*address) for address in self._addresses)
+        return ",".join(format_address(*address) for address in self._addresses)
 
     def check(self) -> None:
         """Raise `Closed` if the connection was closed."""
@@ -216,17 +213,17 @@ class Remote(Backend):
         """See `Backend`."""
         return await self.in_thread(partial(self.ask, command, timeout_s))
 
-    def obstacle(self) -> str:
+    def diagnosis(self) -> str:
         """See `Backend`. Calls that time out together share one answer."""
-        until, text = self._obstacle
+        until, text = self._diagnosis
         if now_s() >= until:
-            self._obstacle = (now_s() + EXPLANATION_KEPT_S, text)
-            text = self._ask_for_obstacle()
-            self._obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+            self._diagnosis = (now_s() + DIAGNOSIS_KEPT_S, text)
+            text = self._ask_for_diagnosis()
+            self._diagnosis = (now_s() + DIAGNOSIS_KEPT_S, text)
         return text
 
-    def _ask_for_obstacle(self) -> str:
-        deadline = now_s() + EXPLAIN_S
+    def _ask_for_diagnosis(self) -> str:
+        deadline = now_s() + DIAGNOSIS_S
         for address in self._addresses:
             if (left := deadline - now_s()) <= 0:
                 break
@@ -241,7 +238,7 @@ class Remote(Backend):
 
     # ---- connections
 
-    def ask(self, words: Sequence[bytes], timeout_s: float | None, kind: Kind = Kind.READ) -> Any:
+    def ask(self, arguments: Sequence[bytes], timeout_s: float | None, kind: Kind = Kind.READ) -> Any:
         """Send a request that is safe to retry, and return the reply of the first member that serves it.
 
         Raises:
@@ -268,16 +265,16 @@ class Remote(Backend):
                 left, turn = deadline - now_s(), self._turn
                 if left <= 0:
                     if unknown:
-                        raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{self.obstacle()}") from error
+                        raise OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{self.diagnosis()}") from error
                     last = "" if error is None else f"; the last attempt ended with: {error}"
-                    raise Timeout(f"no member could be reached in time{last}{self.obstacle()}") from error
+                    raise Timeout(f"no member could be reached in time{last}{self.diagnosis()}") from error
                 try:
-                    return self._ask_one(own, caller, words, left, kind)
+                    return self._ask_one(own, caller, arguments, left, kind)
                 except NotDoneError as elsewhere:
                     error = elsewhere.__cause__
                 except OutcomeUnknown as lost:
                     if not unknown and kind is not Kind.READ:
-                        words = [words[0], as_repetition(words[1])]
+                        arguments = [arguments[0], as_repetition(arguments[1])]
                     error, unknown = lost.__cause__, kind is not Kind.READ
                     if kind is Kind.WRITE:
                         deadline = min(deadline, begun + REPEATED_S)
@@ -300,7 +297,7 @@ class Remote(Backend):
         if caller.has_gone:
             raise asyncio.CancelledError
 
-    def _ask_one(self, own: Own, caller: Caller, words: Sequence[bytes], timeout_s: float, kind: Kind) -> Any:
+    def _ask_one(self, own: Own, caller: Caller, arguments: Sequence[bytes], timeout_s: float, kind: Kind) -> Any:
         """Send the request to the current member and return its reply.
 
         Raises:
@@ -311,7 +308,9 @@ class Remote(Backend):
         try:
             connection = self._take(own, timeout_s)
             limit_s = None if timeout_s == math.inf else timeout_s
-            reply = caller.wait(connection, words, limit_s) if kind is Kind.WAIT else connection.ask(words, limit_s)
+            reply = (
+                caller.wait(connection, arguments, limit_s) if kind is Kind.WAIT else connection.ask(arguments, limit_s)
+            )
         except ReplyError as refused:
             if connection is not None:
                 self._put_back(own, connection)
@@ -320,7 +319,7 @@ class Remote(Backend):
                 raise OutcomeUnknown(text) from refused
             if text.startswith(ELSEWHERE) or (connection is None and not text.startswith(NOT_ADMITTED)):
                 raise NotDoneError from refused
-            raise told(text) from refused
+            raise error_from_reply(text) from refused
         except ssl.SSLCertVerificationError as untrusted:
             raise CredentialsError(f"the certificate of the member is not trusted: {untrusted}") from untrusted
         except BaseException as error:
@@ -383,7 +382,7 @@ class Remote(Backend):
         own.waiting_threads.shutdown(wait=False)
 
 
-def told(reply: str) -> Exception:
+def error_from_reply(reply: str) -> Exception:
     """Convert an error reply to an exception."""
     if reply == "ERR not a request":
         return InvalidArgument("another request has already used this request's number", reason=NUMBER_TAKEN)

@@ -77,11 +77,11 @@ class Connection:
                 "its `redis` address, and whether it needs TLS"
             ) from error
 
-    def ask(self, words: Sequence[bytes], timeout_s: float | None) -> Any:
+    def ask(self, arguments: Sequence[bytes], timeout_s: float | None) -> Any:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
         if not self._process.here[0]:  # a signal handler has forked during the call
             raise ConnectionError("the connection belongs to the parent process")
-        request = b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
+        request = b"*%d\r\n" % len(arguments) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in arguments)
         self._deadline = math.inf if timeout_s is None else now_s() + timeout_s
         if len(request) > SENT_AT_ONCE:
             self._socket.settimeout(timeout_s)

@@ -10,7 +10,7 @@ from tenure._api.keyvalue import AsyncKeyValue
 from tenure._api.reads import USE_RUN
 from tenure._remote.backend import Remote
 from tenure.config import check_seconds
-from tenure.engine._network.addresses import dialled
+from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import InvalidArgument
 from tenure.store import Store
 
@@ -137,7 +137,7 @@ def connect(
     """
     check_seconds("timeout", timeout)
     given = addresses.split(",") if isinstance(addresses, str) else list(addresses)
-    places = [dialled("addresses", one.strip()) for one in given]
+    places = [parse_dial_address("addresses", one.strip()) for one in given]
     if not places:
         raise InvalidArgument("addresses: at least one is needed", field="addresses")
     return Connected(Remote(places, password, tls, timeout))

@@ -41,19 +41,19 @@ class Attachment:
     """A completed handshake, and the channels that were opened since.
 
     Attributes:
-        welcome: what the holder said about itself and the member.
+        handshake: what the holder said about itself and the member.
         farewell: what it said about its successor when it ended; empty if it said nothing.
         connection: it ends when the holder does.
         mapped: whether this process can read the member's memory.
     """
 
     def __init__(
-        self, connection: socket.socket, welcome: dict[str, Any], descriptors: list[Descriptor], asked_ns: int
+        self, connection: socket.socket, handshake: dict[str, Any], descriptors: list[Descriptor], asked_ns: int
     ) -> None:
         """`asked_ns` is a reading of the lease clock from before the handshake."""
-        self.welcome = welcome
+        self.handshake = handshake
         self.farewell: dict[str, Any] = {}
-        self._reader = map_store(welcome, descriptors[1:], asked_ns)
+        self._reader = map_store(handshake, descriptors[1:], asked_ns)
         self.mapped = self._reader is not None
         self._cells: WeakSet[ReaderCell] = WeakSet()
         self.connection = connection
@@ -183,13 +183,13 @@ class Attachment:
         return ours
 
 
-def map_store(welcome: dict[str, Any], memory: list[Descriptor], asked_ns: int) -> Reader | None:
+def map_store(handshake: dict[str, Any], memory: list[Descriptor], asked_ns: int) -> Reader | None:
     """Return a reader of the member's memory, or log why there is none (rule A10). Closes the descriptors."""
     try:
-        if welcome["version"] != __version__:
-            reason = f"the member runs another build of tenure, {welcome['version']}"
+        if handshake["version"] != __version__:
+            reason = f"the member runs another build of tenure, {handshake['version']}"
         elif not memory:
-            reason = welcome["not_exported"]
+            reason = handshake["not_exported"]
         else:
             return Reader(memory[0].fileno(), memory[1].fileno(), asked_ns)
     except (Incompatible, OSError) as error:
@@ -197,7 +197,7 @@ def map_store(welcome: dict[str, Any], memory: list[Descriptor], asked_ns: int) 
     finally:
         for one in memory:
             one.close()
-    logger.warning("reads go through a socket, not through the memory of process %d: %s", welcome["pid"], reason)
+    logger.warning("reads go through a socket, not through the memory of process %d: %s", handshake["pid"], reason)
     return None
 
 

@@ -26,7 +26,7 @@ from tenure.errors import StorageError
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
-NO_GENERATION = 1  # before the first welcome, and with a holder of release 3757888
+NO_GENERATION = 1  # before the first handshake, and with a holder of release 3757888
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 

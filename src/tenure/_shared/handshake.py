@@ -33,7 +33,7 @@ class TurnedAway(ConnectionError):
 def shake_hands(
     connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], limit_s: float = math.inf
 ) -> tuple[dict[str, Any], list[Descriptor]]:
-    """Return the holder's welcome and its descriptors. Raises `ConnectionError` if the holder ends meanwhile.
+    """Return the holder's handshake reply and its descriptors. Raises `ConnectionError` if the holder ends meanwhile.
 
     If `_host/greeter.pyx` has answered in its place, the holder's own welcome still arrives on `connection` later.
     """
@@ -47,21 +47,21 @@ def shake_hands(
             raise TimeoutError("the holder does not answer")
         else:
             found = ask_greeter(connection, directory, deadline)
-    welcome, descriptors = found
-    if isinstance(welcome, TenureError):
-        raise TurnedAway(str(welcome)) if isinstance(welcome, Closed) else welcome
-    if welcome["protocol"] != PROTOCOL:
+    handshake, descriptors = found
+    if isinstance(handshake, TenureError):
+        raise TurnedAway(str(handshake)) if isinstance(handshake, Closed) else handshake
+    if handshake["protocol"] != PROTOCOL:
         raise Refused(
-            f"process {welcome['pid']} holds the member with an incompatible version of tenure: "
+            f"process {handshake['pid']} holds the member with an incompatible version of tenure: "
             "stop all processes that share the directory, and start them with one version"
         )
-    return welcome, descriptors
+    return handshake, descriptors
 
 
 def ask_greeter(
     connection: socket.socket, directory: SharedDirectory, deadline: float
 ) -> tuple[Any, list[Descriptor]] | None:
-    """Return the greeter's welcome, unless the holder answers first. A holder of release 3757888 has no greeter."""
+    """Return the greeter's reply, unless the holder answers first. A holder of release 3757888 has no greeter."""
     if (second := directory.connect(to_greeter=True)) is not None:
         with second, contextlib.suppress(ConnectionError):
             while not (ready := readable([connection, second], BUSY_MS)) and time.monotonic() < deadline:

@@ -216,7 +216,7 @@ class Holder:
     def _attend(self, connection: socket.socket, guest: Guest) -> None:
         """Serve an attached process until it leaves. It reports whenever its stores' arguments change."""
         with self._changed:
-            self._welcome(connection, guest)
+            self._send_handshake(connection, guest)
             self._guests[connection] = guest
             self._changed.notify_all()
         while True:
@@ -239,8 +239,8 @@ class Holder:
             "not_exported": self._not_exported,
         }
 
-    def _welcome(self, connection: socket.socket, guest: Guest) -> None:
-        welcome = self._introduction()
+    def _send_handshake(self, connection: socket.socket, guest: Guest) -> None:
+        handshake = self._introduction()
         memory = []
         if self._exporter is not None:
             try:
@@ -250,9 +250,9 @@ class Holder:
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     raise self._crowded() from error
-                welcome["not_exported"] = f"the holder cannot share it: {error}"
+                handshake["not_exported"] = f"the holder cannot share it: {error}"
         try:
-            send(connection, welcome, [self._door.fileno(), *(one.fileno() for one in memory)])
+            send(connection, handshake, [self._door.fileno(), *(one.fileno() for one in memory)])
         finally:
             for one in memory:
                 one.close()
@@ -262,7 +262,7 @@ class Holder:
         if name == "state_hash":
             return machine.state_hash
         if name == "obstacle":
-            return self.engine._calls.because()
+            return self.engine._calls.diagnosis()
         if name == "date_ms":
             return machine.date_ms()
         if name in ENGINE_VALUES:
@@ -353,11 +353,11 @@ class Holder:
                     if graceful:
                         self._end_sessions()
                     self.engine.close(graceful=graceful, timeout=timeout)
-                    self._say_farewell()
+                    self._send_farewell()
             finally:
                 self._hang_up()
 
-    def _say_farewell(self) -> None:
+    def _send_farewell(self) -> None:
         """A process that misses this opens the member as it was, and the next holder reconsiders."""
         with self._changed:
             plan, first = self._next_plan(), starters(self._candidates(), self._builds)

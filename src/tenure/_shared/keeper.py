@@ -118,10 +118,10 @@ class Keeper(Holder):
         super().__init__(directory, claim, Plan.from_plain(plan))
         self.serve(starter)
 
-    def _welcome(self, connection: socket.socket, guest: Guest) -> None:
+    def _send_handshake(self, connection: socket.socket, guest: Guest) -> None:
         if self.closing:
             raise ConnectionError("the keeper is ending")
-        super()._welcome(connection, guest)
+        super()._send_handshake(connection, guest)
         if connection is self._starter:
             self._awaits_starter = False
             if guest.build is not None:  # its files may have been replaced, but it could only start this build again

@@ -55,7 +55,7 @@ POLL_S = 0.005  # while another process opens or closes the member
 RETRY_S = 0.5  # after the member could not be opened
 TURNED_AWAY_S = 0.1
 YIELD_S = 2.0  # for which a process leaves a takeover to better suited ones; they may all be stopped
-HANDSHAKE_S = 120.0  # for which a caller waits for a holder's welcome; a keeper loads the data first
+HANDSHAKE_S = 120.0  # for which a caller waits for a holder's handshake reply; a keeper loads the data first
 
 
 class Link:
@@ -63,10 +63,10 @@ class Link:
 
     Attributes:
         attachment: the current one; None between two holders.
-        welcome: that of the latest holder, whose arguments the next one gets; empty before the first.
-        trouble: why the last attempt to attach or to open the member has failed.
+        handshake: that of the latest holder, whose arguments the next one gets; empty before the first.
+        last_error: why the last attempt to attach or to open the member has failed.
         delay: why the holder has not welcomed this process yet; empty if there is no holder.
-        obstacle: until when the holder's last explanation of a timeout is reused, and its text.
+        diagnosis: until when the holder's last explanation of a timeout is reused, and its text.
         opening: whether this process is opening the member now.
         here: the mark of the process that the link belongs to.
         has_no_thread: whether callers must `tend` it.
@@ -74,16 +74,16 @@ class Link:
     """
 
     def __init__(
-        self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any], request: Request
+        self, directory: SharedDirectory, arguments: Mapping[str, Any], handshake: Mapping[str, Any], request: Request
     ) -> None:
-        """`arguments` open the member if there is none, and no `welcome` of an earlier holder."""
+        """`arguments` open the member if there is none, and no `handshake` of an earlier holder."""
         self.directory = directory
         self.here = this_process().here
         self.session = Session()
         self.attachment: Attachment | None = None
-        self.welcome = welcome
-        self.trouble: Exception | None = None
-        self.obstacle = (0.0, "")
+        self.handshake = handshake
+        self.last_error: Exception | None = None
+        self.diagnosis = (0.0, "")
         self.opening = False
         self.closed = False
         self.delay = ""
@@ -95,7 +95,7 @@ class Link:
         self._reporting = threading.RLock()
         self._farewell: Mapping[str, Any] = {}
         self._claims_from = 0.0
-        self._wants_keeper = bool(welcome) or is_uwsgi_master()
+        self._wants_keeper = bool(handshake) or is_uwsgi_master()
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
@@ -145,7 +145,7 @@ class Link:
         """A holder of release 3757888 would take any message for the end."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
-            if attachment is not None and "generation" in attachment.welcome and requests != self._reported:
+            if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
                 with contextlib.suppress(OSError):  # it has ended, or has been stopped for long
                     send(attachment.connection, requests, flags=socket.MSG_DONTWAIT)
                     self._reported = requests
@@ -171,12 +171,12 @@ class Link:
             time.sleep(POLL_S)
             return
         self._mark(None if is_uwsgi_master() else attachment)
-        self.trouble, self.welcome, self.attachment = None, attachment.welcome, attachment
+        self.last_error, self.handshake, self.attachment = None, attachment.handshake, attachment
         self._wants_keeper, self._farewell, self.delay = True, {}, ""
         self._report()
 
     def _mark(self, attachment: Attachment | None) -> None:
-        generation = None if attachment is None else attachment.welcome.get("generation", NO_GENERATION)
+        generation = None if attachment is None else attachment.handshake.get("generation", NO_GENERATION)
         self.directory.mark_attached(generation)
 
     def _detach(self, attachment: Attachment) -> None:
@@ -189,10 +189,10 @@ class Link:
             if (watch := reference()) is not None:
                 watch.leave()
 
-    def _note(self, trouble: Exception) -> None:
-        if self.welcome and not self.closed and str(trouble) != str(self.trouble):
-            logger.error("cannot take over the member of %s: %s", self.directory.path, trouble)
-        self.trouble = trouble
+    def _note(self, last_error: Exception) -> None:
+        if self.handshake and not self.closed and str(last_error) != str(self.last_error):
+            logger.error("cannot take over the member of %s: %s", self.directory.path, last_error)
+        self.last_error = last_error
         until = time.monotonic() + RETRY_S
         while not self.closed and time.monotonic() < until:
             time.sleep(POLL_S)
@@ -227,15 +227,15 @@ class Link:
     def _plan(self) -> Plan:
         if planned := self._farewell.get("plan"):
             return Plan.from_plain(planned)
-        if not self.welcome:
+        if not self.handshake:
             return Plan(self._arguments)
-        running = Plan.from_plain(self.welcome["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
+        running = Plan.from_plain(self.handshake["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
         own = merged(running, self._requests.copy())  # the former ones may name files of a release that was deleted
-        return Plan(running, own if differences(own, running) else None, refusal=self.welcome.get("refusal"))
+        return Plan(running, own if differences(own, running) else None, refusal=self.handshake.get("refusal"))
 
     def _yields(self) -> bool:
         """Whether to leave the takeover to attached processes. They know the arguments that this one may lack."""
-        if self.welcome or not self.directory.has_attached():
+        if self.handshake or not self.directory.has_attached():
             return False
         if self._yields_until is None:
             self._yields_until = time.monotonic() + YIELD_S
@@ -268,7 +268,7 @@ class Link:
                 connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
             )
             # A keeper of release 3757888 hands nothing over. It ends with the last process that counts as attached.
-            if pid and "generation" not in attachment.welcome and is_keeper(pid):
+            if pid and "generation" not in attachment.handshake and is_keeper(pid):
                 attachment.release_keeper()
                 self._connection = attachment.connection
         except Exception as error:
@@ -304,7 +304,7 @@ class Link:
         self._how_to_close = {"graceful": graceful, "timeout": timeout}
         with self._tending:
             self.closed = True
-        limit_s = self.welcome.get("shutdown_timeout_s", 0) + LAST_CALL_S
+        limit_s = self.handshake.get("shutdown_timeout_s", 0) + LAST_CALL_S
         if (holder := self._holder) is not None:
             holder.closing = True
         if self._connection is not None:
@@ -336,13 +336,13 @@ class Links:
             atexit.register(self.close_all)
 
     def acquire(
-        self, directory: SharedDirectory, arguments: Mapping[str, Any], welcome: Mapping[str, Any], request: Request
+        self, directory: SharedDirectory, arguments: Mapping[str, Any], handshake: Mapping[str, Any], request: Request
     ) -> Link:
         """Return the link of a directory, for one more store."""
         with self.lock:
             link = self._links.get(directory.identity)
             if link is None or link.closed:
-                link = self._links[directory.identity] = Link(directory, arguments, welcome, request)
+                link = self._links[directory.identity] = Link(directory, arguments, handshake, request)
             else:
                 link.add(request)
             link.users += 1

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._api.commands import left_of
-from tenure._api.watchers import Alarm, Watch
+from tenure._api.watchers import Watch, Watchers
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._shared.socket_backend import SocketBackend
@@ -32,7 +32,7 @@ class MappedBackend(SocketBackend):
     def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
         self._cell = ReaderCell()
         self.lease_source = (None, self._cell)
-        self._watchers = PerProcess(lambda: Alarm(self._watched, self._register))
+        self._watchers = PerProcess(lambda: Watchers(self._watched, self._register))
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy)
 
@@ -67,12 +67,12 @@ class MappedBackend(SocketBackend):
     def _watched(self) -> Reader | None:
         if self._is_unmapped():
             raise Closed("the member has moved to a process whose memory this one cannot read: watch again")
-        welcome = self.link().welcome  # stands for the latest holder
+        handshake = self.link().handshake  # stands for the latest holder
         if (reader := self._reader()) is not None:
             self._missing = None
-        elif (missing := self._missing) is None or missing[0] is not welcome:
-            self._missing = (welcome, now_s())
-        elif now_s() - missing[1] > welcome["call_timeout_s"]:
+        elif (missing := self._missing) is None or missing[0] is not handshake:
+            self._missing = (handshake, now_s())
+        elif now_s() - missing[1] > handshake["call_timeout_s"]:
             raise Closed("the member has ended, and no process has taken over within call_timeout_s")
         return reader
 
@@ -80,7 +80,7 @@ class MappedBackend(SocketBackend):
         self.link().watches[watch] = None
 
     @property
-    def watchers(self) -> Alarm:
+    def watchers(self) -> Watchers:
         """See `Backend`."""
         return self._watchers.get()
 

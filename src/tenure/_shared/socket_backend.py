@@ -13,7 +13,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.backend import Backend
+from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend
 from tenure._api.codec import encode, locks
 from tenure._api.commands import outcome
 from tenure._api.repetitions import as_repetition
@@ -43,10 +43,7 @@ logger = logging.getLogger("tenure.sharing")
 
 OPEN_S = 120.0  # for another process to load the member's data
 ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
-EXPLAIN_S = 0.1  # the longest that an error waits for its explanation
-EXPLANATION_KEPT_S = 1.0
 LONGEST_S = 1e6  # that a socket accepts as its time limit
-ANY_FATE = "it may take effect now, later or never"
 WRITE = Call.WRITE  # looking a member up in its enum is slow
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 
@@ -67,15 +64,15 @@ class SocketBackend(Backend):
             deadline = now_s() + OPEN_S
             link.tend()
             while link.attachment is None:
-                if (trouble := link.trouble) is not None:
-                    raise trouble
+                if (last_error := link.last_error) is not None:
+                    raise last_error
                 if link.opening:
                     deadline = now_s() + OPEN_S
                 if now_s() > deadline:
                     raise Timeout(f"cannot attach to {directory.path}: {link.delay or 'its holder does not answer'}")
                 time.sleep(POLL_S)
                 link.tend()
-            compare(asked, link.welcome)
+            compare(asked, link.handshake)
         except BaseException:
             self.close()
             raise
@@ -87,7 +84,7 @@ class SocketBackend(Backend):
             links = links_of_process()
             with links.lock:
                 if not self._link.here[0]:
-                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.welcome, self._request)
+                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.handshake, self._request)
         if self._link.has_no_thread:
             self._link.tend()
         return self._link
@@ -156,9 +153,9 @@ class SocketBackend(Backend):
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 
-    def obstacle(self) -> str:
+    def diagnosis(self) -> str:
         """See `Backend`."""
-        return Attempts(self, Call.READ, None)._obstacle(b"")
+        return Attempts(self, Call.READ, None)._diagnosis(b"")
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""
@@ -189,17 +186,17 @@ def checked_plain(arguments: MemberArguments) -> dict[str, Any]:
     return given
 
 
-def compare(given: Mapping[str, Any], welcome: Mapping[str, Any]) -> None:
+def compare(given: Mapping[str, Any], handshake: Mapping[str, Any]) -> None:
     """Refuse the arguments of another member, and warn of other differences."""
-    found = differences(given, welcome["arguments"])
-    there = f"in process {welcome['pid']}, which holds the member"
+    found = differences(given, handshake["arguments"])
+    there = f"in process {handshake['pid']}, which holds the member"
     for name, difference in found.items():
         if name in IDENTITY:
             raise refuse(name, f"{difference} {there}. Leave the argument out, or use another directory")
     if not found:
         return
     outlook = "The member is opened again with the new arguments once no process with the old ones is left"
-    if (refusal := welcome.get("refusal")) is not None and not differences(given, refusal[0]):
+    if (refusal := handshake.get("refusal")) is not None and not differences(given, refusal[0]):
         outlook = f"The member could not be opened with the new arguments: {refusal[2]}"
     logger.warning("%s %s. %s", "; ".join(f"{name}: {text}" for name, text in found.items()), there, outlook)
 
@@ -234,14 +231,14 @@ class Attempts:
         self._begun = now_s()
         if timeout_s is not None:
             check_seconds("timeout", timeout_s)
-        limit_s: float = link.welcome["call_timeout_s"] if timeout_s is None else timeout_s
+        limit_s: float = link.handshake["call_timeout_s"] if timeout_s is None else timeout_s
         if limit_s <= 0:
             raise given_up(call)
         self.deadline = self._begun + limit_s
 
     def run(self, request: bytes) -> tuple[int, bytes]:
         self._request = request
-        if len(request) > self.link.welcome["max_frame_bytes"]:
+        if len(request) > self.link.handshake["max_frame_bytes"]:
             raise self._error(Code.TOO_LARGE, b"")
         kind = CALL if request else FENCE
         while True:
@@ -258,7 +255,7 @@ class Attempts:
 
     async def run_async(self, request: bytes) -> tuple[int, bytes]:
         self._request = request
-        if len(request) > self.link.welcome["max_frame_bytes"]:
+        if len(request) > self.link.handshake["max_frame_bytes"]:
             raise self._error(Code.TOO_LARGE, b"")
         kind = CALL if request else FENCE
         while True:
@@ -286,7 +283,7 @@ class Attempts:
         elif self._backend.is_closed():
             error = Closed("the store is closed")
         elif now >= self.deadline:
-            error = (timed_out if self._in_doubt else given_up)(self._call, self._obstacle(answer))
+            error = (timed_out if self._in_doubt else given_up)(self._call, self._diagnosis(answer))
         else:
             self.link.tend()
             return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
@@ -294,20 +291,20 @@ class Attempts:
             raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_FATE}") from error
         raise error
 
-    def _obstacle(self, reason: bytes) -> str:
-        if self.link.trouble is not None:
-            return f"; no process can open the member: {self.link.trouble}"
+    def _diagnosis(self, reason: bytes) -> str:
+        if self.link.last_error is not None:
+            return f"; no process can open the member: {self.link.last_error}"
         if self.link.attachment is None:
             return f"; {self.link.delay or 'the member is moving to another process'}"
         if reason:
             return f"; this process cannot connect to the member: {reason.decode()}"
-        until, text = self.link.obstacle
+        until, text = self.link.diagnosis
         if now_s() > until:  # calls that time out together share one answer
             try:
-                text = ask_once(self.link, ("obstacle", (), {}), EXPLAIN_S)
+                text = ask_once(self.link, ("obstacle", (), {}), DIAGNOSIS_S)
             except (OSError, TenureError):
-                text = f"; process {self.link.welcome['pid']}, which holds the member, is busy or stopped"
-            self.link.obstacle = (now_s() + EXPLANATION_KEPT_S, text)
+                text = f"; process {self.link.handshake['pid']}, which holds the member, is busy or stopped"
+            self.link.diagnosis = (now_s() + DIAGNOSIS_KEPT_S, text)
         return text
 
     def _error(self, code: int, answer: bytes) -> TenureError:
@@ -318,5 +315,5 @@ class Attempts:
                     failure = failure_name(Code.STORAGE_REMOVED)
                 status = ask_once(self.link, ("status", (), {}), ANSWER_S)
                 failure, gauges = status.failure, status.counters
-        outcomes = Outcomes({}, self.link.welcome["max_unit_bytes"], lambda: failure, lambda: gauges)
+        outcomes = Outcomes({}, self.link.handshake["max_unit_bytes"], lambda: failure, lambda: gauges)
         return outcomes.error(self._call, code, size_bytes=len(self._request), value=answer or None)

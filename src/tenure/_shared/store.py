@@ -69,14 +69,14 @@ class SharedStore(Store):
     @property
     def holder_pid(self) -> int:
         """The id of the process that holds the member now, in that process's own PID namespace."""
-        return int(self._backend.attachment(None).welcome["pid"])
+        return int(self._backend.attachment(None).handshake["pid"])
 
     def _read_handle(self) -> ReadHandle:
         return SharedEngine(self._backend)._read_handle()
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling opens the directory again. The pickle contains the member's arguments, passwords included."""
-        return reopen, (str(self._path), self._backend.link().welcome["arguments"])
+        return reopen, (str(self._path), self._backend.link().handshake["arguments"])
 
     def __repr__(self) -> str:
         return f"<shared Store of {self._path}>"

@@ -13,7 +13,7 @@ from tenure.admin.report import MemberReport
 from tenure.admin.server import AdminServer
 from tenure.admin.tls import certificate_of
 from tenure.config import refuse
-from tenure.engine._network.addresses import dialled, listening, split, written
+from tenure.engine._network.addresses import format_address, parse_dial_address, resolve_listen_address, split
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -46,10 +46,10 @@ def start_endpoint(
         return found
 
     report = MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
-    host, port = listening("admin", address)
+    host, port = resolve_listen_address("admin", address)
     control = MemberControl(
         engine,
-        admins={id: written(*dialled("admin", one)) for id, one in admins.items()},
+        admins={id: format_address(*parse_dial_address("admin", one)) for id, one in admins.items()},
         places=places,
         cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config),
     )

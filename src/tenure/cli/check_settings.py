@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure.cli.settings import member_tables, parse_settings
 from tenure.engine._membership.placement import member_addresses
-from tenure.engine._network.addresses import dialled, split
+from tenure.engine._network.addresses import parse_dial_address, split
 from tenure.engine._network.credentials import Credentials
 from tenure.engine._network.redis_clients import MOST_IO_THREADS
 from tenure.errors import InvalidArgument
@@ -53,7 +53,7 @@ def check_listeners(settings: Settings) -> None:
     if type(settings.io_threads) is not int or not 0 <= settings.io_threads <= (MOST_IO_THREADS if own.redis else 0):
         raise InvalidArgument(f"io_threads: expected 0, or up to {MOST_IO_THREADS} with `redis`", field="io_threads")
     if own.redis is not None and own.redis_listen is not None:
-        dialled("redis", own.redis)
+        parse_dial_address("redis", own.redis)
     tls = {"certificate_file": config.certificate_file}
     listeners: list[tuple[str, str | None, dict[str, object]]] = [
         ("peer", own.listen or own.peer, {"secret_file": config.members_are_known}),

@@ -29,7 +29,7 @@ from tenure.cli.settings import MemberAddresses, Settings, config_table, parse_c
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import is_fresh
-from tenure.engine._network.addresses import dialled, written
+from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.errors import (
     AlreadyMember,
     InvalidArgument,
@@ -268,7 +268,7 @@ class Joiner:
         self._client = client
         self._own = own
         # Normalised, so that this member recognises its own address in other members' answers.
-        self._address = written(*dialled("peer", own.peer))
+        self._address = format_address(*parse_dial_address("peer", own.peer))
         self._learner = learner
         before = self._own_info()
         self.came_back = before is not None and (before.voter or learner)

@@ -300,7 +300,7 @@ class ServedMember:
         from tenure.cli.exercise import Exerciser
         from tenure.cli.join import invitation_json
         from tenure.coordinator import Coordinator
-        from tenure.engine._network.addresses import listening, split
+        from tenure.engine._network.addresses import resolve_listen_address, split
 
         self.settings = settings
         self.joiner: Joiner | None = None
@@ -324,7 +324,7 @@ class ServedMember:
             )
             if settings.own.admin is not None:  # opened last, so that its reports include the other endpoints
                 address = settings.own.admin_listen or settings.own.admin
-                host, port = listening("admin", address)
+                host, port = resolve_listen_address("admin", address)
                 self.admin = AdminServer(
                     report,
                     host,

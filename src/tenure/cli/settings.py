@@ -42,7 +42,7 @@ from tenure.cli.password_files import password_in, token_in
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._directory.names import directory_named, holds_member, is_literal
-from tenure.engine._network.addresses import written
+from tenure.engine._network.addresses import format_address
 from tenure.engine._network.credentials import read_private
 from tenure.errors import InvalidArgument
 
@@ -361,7 +361,7 @@ def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:
     host, _ = split_address(table["peer"])
     for name in FOR_CLIENTS:  # with only a listen address, clients use the member's host
         if name not in table and f"{name}_listen" in table:
-            table = {**table, name: written(host, split_address(table[f"{name}_listen"])[1])}
+            table = {**table, name: format_address(host, split_address(table[f"{name}_listen"])[1])}
     return MemberAddresses(**table)
 
 

@@ -9,7 +9,7 @@ from tenure._api.backend import Backend
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
 from tenure._api.reads import as_a_read
-from tenure._api.watchers import Alarm
+from tenure._api.watchers import Watchers
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
 from tenure.errors import Closed, InvalidArgument
@@ -74,7 +74,7 @@ class MemberBackend(Backend):
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         self._current = [Member(coordinator, machine)]  # a list, so that the watchers need not refer to this object
-        self._watchers = Alarm(partial(watched_view, self._current))
+        self._watchers = Watchers(partial(watched_view, self._current))
         self.move_to(coordinator, machine)
 
     def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
@@ -100,10 +100,10 @@ class MemberBackend(Backend):
         """See `Backend`."""
         awaited(self._coordinator.engine)
 
-    def obstacle(self) -> str:
+    def diagnosis(self) -> str:
         """See `Backend`."""
         engine = self._coordinator.engine
-        return engine._calls.because() if isinstance(engine, GroupEngine) else ""
+        return engine._calls.diagnosis() if isinstance(engine, GroupEngine) else ""
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
@@ -147,6 +147,6 @@ class MemberBackend(Backend):
         return None if leased and coordinator.try_lease_read() is None else machine.view
 
     @property
-    def watchers(self) -> Alarm:
+    def watchers(self) -> Watchers:
         """See `Backend`."""
         return self._watchers

@@ -108,7 +108,7 @@ def expire(future: asyncio.Future[Outcome], calls: Submissions, call: Call, clai
     """Fail a submission whose deadline has passed."""
     if not future.done():
         error = given_up if claim.give_up() else timed_out
-        future.set_exception(error(call, calls.because()))
+        future.set_exception(error(call, calls.diagnosis()))
 
 
 class AsyncEngine:
@@ -228,7 +228,7 @@ class AsyncEngine:
         while (successor := calls.successor(term, target)) is None:
             left = deadline - time.monotonic()
             if left <= 0:
-                raise Timeout(f"no member has taken over in time, as far as this member knows{calls.because()}")
+                raise Timeout(f"no member has taken over in time, as far as this member knows{calls.diagnosis()}")
             await asyncio.sleep(min(calls.retry_s, left))
         return successor
 
@@ -240,7 +240,7 @@ class AsyncEngine:
             calls.check()
             left = deadline - time.monotonic()
             if left <= 0:
-                raise Timeout(f"no leader is known{calls.because()}")
+                raise Timeout(f"no leader is known{calls.diagnosis()}")
             await asyncio.sleep(min(calls.retry_s, left))
         return leader
 

@@ -232,7 +232,7 @@ class GroupEngine:
             raise self._calls.error(Call.CONTROL, code, leader)
         while (successor := self._calls.successor(term, target)) is None:
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout(f"no member has taken over in time, as far as this member knows{self._calls.because()}")
+                raise Timeout(f"no member has taken over in time, as far as this member knows{self._calls.diagnosis()}")
             self._calls.pause(deadline_ns)
         return successor
 
@@ -249,7 +249,7 @@ class GroupEngine:
             if leader is not None:
                 return leader
             if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout(f"no leader is known{self._calls.because()}")
+                raise Timeout(f"no leader is known{self._calls.diagnosis()}")
             self._calls.pause(deadline_ns)
 
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:

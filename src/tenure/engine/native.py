@@ -28,7 +28,7 @@ from tenure.engine._membership.placement import checked_placement
 from tenure.engine._membership.replacement import Replacer
 from tenure.engine._membership.status import COMMANDS, MembershipStatus
 from tenure.engine._membership.steps import carry_out
-from tenure.engine._network.addresses import is_unspecified, written
+from tenure.engine._network.addresses import format_address, is_unspecified
 from tenure.engine._network.certificates import certificate_notices
 from tenure.engine._network.credentials import Credentials
 from tenure.engine._network.front_ends import HostFacts
@@ -44,7 +44,7 @@ from tenure.engine._runtime.events import (
 )
 from tenure.engine._runtime.first_release import EarlierCalls
 from tenure.engine._runtime.full_store import FullStore
-from tenure.engine._runtime.greenlets import check_threads, suited
+from tenure.engine._runtime.greenlets import check_threads, gevent_aware
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.machines import checked_machines
 from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, opening_error, stopped_by
@@ -141,7 +141,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
         core, roster = self._open(identity, placement, machines, config, fronts)
         edge = None if machines.in_python is None else MachineEdge(core)
-        events = self._assemble(suited(core), roster, machines, config)
+        events = self._assemble(gevent_aware(core), roster, machines, config)
         self._start(events, edge, machines.in_python)
 
     def _open(
@@ -160,10 +160,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         roster = open_roster(
             directory,
             identity,
-            {id: written(*address) for id, address in addresses.items() if address[1]},
+            {id: format_address(*address) for id, address in addresses.items() if address[1]},
             bootstrap=placement.bootstrap,
             learners=placement.learners,
-            groups=1 + len(machines.further),
+            groups=1 + len(machines.other_groups),
         )
         try:
             core = HostCore(
@@ -180,7 +180,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
                 options=options,
                 members_tls=self._credentials.members,
                 fronts=fronts,
-                further=machines.further,
+                further=machines.other_groups,
             )
         except CoreError as failure:
             raise opening_error(failure) from failure
@@ -208,27 +208,27 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             without_owning(self._change_members),
             by_itself=config.replace_lost_members,
         )
-        others = [suited(one) for one in core.further]
+        others = [gevent_aware(one) for one in core.further]
         losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
         self._at_failure: list[Callable[[], None]] = []
         follow = following(group, status, self._replacer, self._at_failure)
-        explain = partial(self._redis.explain, status.because)
-        self._full_store = FullStore(core.member_id, (machines.first, *machines.further))
-        events = EventPump(core, lifecycle, follow, further=losses, explain=explain, check=self._full_store.check)
+        explain = partial(self._redis.explain, status.diagnosis)
+        self._full_store = FullStore(core.member_id, (machines.first, *machines.other_groups))
+        events = EventPump(core, lifecycle, follow, other_groups=losses, explain=explain, check=self._full_store.check)
         max_bytes = config.options()["max_unit_bytes"] if machines.in_python is None else config.max_message_bytes
 
         def member(core: GroupCore, events: Leadership) -> dict[str, Any]:
             outcomes = Outcomes(
-                group.addresses, max_bytes, lambda: failure_name(core.gauges()["failed"]), core.gauges, status.because
+                group.addresses, max_bytes, lambda: failure_name(core.gauges()["failed"]), core.gauges, status.diagnosis
             )
             calls = Submissions(core, lifecycle, group, outcomes, config)
             known = {"lifecycle": lifecycle, "config": config, "addresses": group.addresses}
             return known | {"calls": calls, "events": events}
 
         super().__init__(core, machines.first, **member(core, events))
-        self._further = tuple(
+        self._other_groups = tuple(
             GroupEngine(one, store, keeps=self._calls, **member(one, loss))
-            for one, store, loss in zip(others, machines.further, losses, strict=True)
+            for one, store, loss in zip(others, machines.other_groups, losses, strict=True)
         )
         return events
 
@@ -294,7 +294,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     @property
     def groups(self) -> tuple[GroupEngine, ...]:
         """This host's member of each group, starting with this one. They are closed together."""
-        return (self, *self._further)
+        return (self, *self._other_groups)
 
     def _notices(self) -> tuple[Notice, ...]:
         clock = clock_notices(self._core.member_id, self.state_machine)
@@ -354,7 +354,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             self._calls.check()
             raise Timeout("the host did not report its peer connections in time")
         return tuple(
-            PeerInfo(id, written(host, port), connected, since_ns / 1e9, trouble)
+            PeerInfo(id, format_address(host, port), connected, since_ns / 1e9, trouble)
             for id, host, port, connected, since_ns, trouble, belongs in found
             if belongs
         )
@@ -405,7 +405,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         """
         deadline_ns = self._calls.deadline_ns(timeout)
         made = self._change_members(changes, timeout=timeout, meet_first=True)
-        while self._further and self.member_id in made.voters and not self._aligned(made):
+        while self._other_groups and self.member_id in made.voters and not self._aligned(made):
             if 0 <= deadline_ns <= time.monotonic_ns():
                 logger.warning("member %d: some groups are still applying a membership change", self.member_id)
                 break
@@ -415,7 +415,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     def _aligned(self, to: Membership) -> bool:
         return all(
             (one.voters, one.outgoing, one.learners) == (to.voters, (), to.learners)
-            for one in (group.configuration() for group in self._further)
+            for one in (group.configuration() for group in self._other_groups)
         )
 
     def _change_members(

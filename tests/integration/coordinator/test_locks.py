@@ -21,7 +21,7 @@ from tenure._process import clock
 from tenure._remote import backend as remote
 from tenure._remote.connection import Connection
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
-from tenure.engine._network.addresses import dialled
+from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 from tenure.testing import Cluster
 
@@ -333,7 +333,7 @@ def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
 
 
 def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(cluster):
-    where = dialled("address", cluster.leader.engine.redis_address)
+    where = parse_dial_address("address", cluster.leader.engine.redis_address)
     until(lambda: waiting(cluster) == 0)
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
         answers = []
@@ -371,7 +371,7 @@ def test_a_lock_is_given_back_after_the_end_of_its_client(cluster):
 
 def test_giving_a_lock_back_ends_the_waiting_of_the_same_holder(cluster):
     """Its request may be in a queue that has not heard yet that its connection has ended."""
-    where = dialled("address", cluster.leader.engine.redis_address)
+    where = parse_dial_address("address", cluster.leader.engine.redis_address)
     waiter, other = (Connection(where, None, None, SOON_S) for _ in range(2))
     with (
         contextlib.closing(waiter),
@@ -437,7 +437,7 @@ def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit
 
 def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster):
     """Its member does that, since the client is gone: the leader may hear of the end after it has granted the lock."""
-    where = dialled("address", follower(cluster))
+    where = parse_dial_address("address", follower(cluster))
     with tenure.connect(follower(cluster)) as store:
         for number in range(12):
             with store.lock("nightly", ttl=TTL_S):

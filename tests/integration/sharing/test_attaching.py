@@ -178,7 +178,7 @@ def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_p
 
 def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, monkeypatch):
     monkeypatch.setattr(channels, "GRACE_S", 30)
-    monkeypatch.setattr(socket_backend, "EXPLAIN_S", 30)
+    monkeypatch.setattr(socket_backend, "DIAGNOSIS_S", 30)
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(directory, shared=True, **group) as store:
         until(lambda: store.engine.status().notices)

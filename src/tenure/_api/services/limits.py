@@ -194,7 +194,7 @@ class Limiter:
         while (decision := self.decide_now(key, limit, per)) is None:
             if (update := self._next_update(key, per)) is not None:
                 if not futures.wait([update], wait_s(deadline)).done:
-                    raise Timeout(NO_ANSWER + self._backend.obstacle())
+                    raise Timeout(NO_ANSWER + self._backend.diagnosis())
                 raise_if_failed(update.result(), deadline)
         return decision
 
@@ -207,7 +207,7 @@ class Limiter:
                     async with asyncio.timeout(wait_s(deadline)):
                         await asyncio.wrap_future(update)
                 except TimeoutError:
-                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.obstacle)) from None
+                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.diagnosis)) from None
                 raise_if_failed(update.result(), deadline)
         return decision
 

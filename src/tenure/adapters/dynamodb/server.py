@@ -19,7 +19,7 @@ from tenure.adapters.dynamodb.service import Service, space_of
 from tenure.adapters.dynamodb.signature import Verifier
 from tenure.adapters.dynamodb.upkeep import Upkeep
 from tenure.config import check_listen_address
-from tenure.engine._network.addresses import listening, written
+from tenure.engine._network.addresses import format_address, resolve_listen_address
 from tenure.errors import AddressUnavailable
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Server:
         key_file: KeyFile | None = None,
     ) -> None:
         """Use `serve` to create a server."""
-        self.host, port = listening("dynamodb", address)
+        self.host, port = resolve_listen_address("dynamodb", address)
         self._front = front
         self._tls = tls
         self._upkeep = Upkeep(space) if upkeep else None
@@ -71,7 +71,7 @@ class Server:
     @property
     def address(self) -> str:
         """Where it listens, as "host:port"."""
-        return written(self.host, self.port)
+        return format_address(self.host, self.port)
 
     @property
     def url(self) -> str:
@@ -185,7 +185,7 @@ def serve(
     if key_file is not None:
         keys = key_file.secrets
     lacking = [name for name, given in (("access keys", keys), ("TLS", tls)) if not given]
-    check_listen_address(listening("dynamodb", address)[0], insecure=insecure, lacking=lacking)
+    check_listen_address(resolve_listen_address("dynamodb", address)[0], insecure=insecure, lacking=lacking)
     space = space_of(store)
     front = Front(Service(space, region=region, account=account), Verifier(keys) if keys else None)
     return Server(space, address, front, tls, upkeep=upkeep, key_file=key_file)

@@ -29,7 +29,7 @@ from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure.engine._directory import members_file, swap
 from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
-from tenure.engine._network.addresses import dialled, written
+from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.errors import CorruptLog, ForeignCluster, InvalidArgument, StorageError
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> 
     """
     folder = Path(directory)
     built = folder / BUILT
-    address = written(*dialled("address", address))
+    address = format_address(*parse_dial_address("address", address))
     try:
         if pending(folder):
             with DirectoryLock(folder):

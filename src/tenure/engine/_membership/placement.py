@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure.config import check_listen_address, refuse
-from tenure.engine._network.addresses import dialled, listening
+from tenure.engine._network.addresses import parse_dial_address, resolve_listen_address
 from tenure.engine._runtime.submissions import check_member_id
 
 if TYPE_CHECKING:
@@ -36,7 +36,10 @@ def member_addresses(members: Mapping[int, str], *, insecure: bool) -> dict[int,
     """Where others reach every member, by id."""
     if not members or not hasattr(members, "items"):
         raise refuse("members", 'are needed by id: {1: "host:port"}')
-    return {check_member_id("members", id): dialled("members", text, insecure=insecure) for id, text in members.items()}
+    return {
+        check_member_id("members", id): parse_dial_address("members", text, insecure=insecure)
+        for id, text in members.items()
+    }
 
 
 def checked_placement(
@@ -58,7 +61,11 @@ def checked_placement(
     began = sorted(set(addresses) - set(learners)) if bootstrap is None else sorted(set(bootstrap))
     if not began or set(began) & set(learners) or not set(map(partial(check_member_id, "bootstrap"), began)):
         raise refuse("bootstrap", "must be ids of voters, at least one")
-    own = listening("members", members[member_id]) if listen is None else listening("listen", listen)
+    own = (
+        resolve_listen_address("members", members[member_id])
+        if listen is None
+        else resolve_listen_address("listen", listen)
+    )
     check_listen_address(
         own[0],
         insecure=config.insecure,

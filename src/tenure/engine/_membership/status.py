@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from tenure.engine._network.addresses import written
+from tenure.engine._network.addresses import format_address
 from tenure.engine.protocol import Notice
 from tenure.errors import Refused, TenureError
 
@@ -299,7 +299,7 @@ class MembershipStatus:
         self.report = NOTHING
         self.notices: tuple[Notice, ...] = ()
 
-    def because(self) -> str:
+    def diagnosis(self) -> str:
         """Return the known reasons why there is no leader, as a suffix for an error message."""
         return "".join(f"; {one.message}" for one in self.notices[:2]) or self._missing_majority()
 
@@ -344,8 +344,8 @@ class MembershipStatus:
         The old and the new id share an address until the replacement is complete. Then the old id is no longer dialled.
         """
         peers = self._core.peers(time.monotonic_ns() + ASK_NS) or ()
-        places = Counter([written(host, port) for _, host, port, *_ in peers] + [self._address()])
-        alone = {id for id, host, port, *_ in peers if places[written(host, port)] == 1}
+        places = Counter([format_address(host, port) for _, host, port, *_ in peers] + [self._address()])
+        alone = {id for id, host, port, *_ in peers if places[format_address(host, port)] == 1}
         others = {
             id: dataclasses.replace(other, refused_there=Handshake.NONE)
             if id not in alone and other.refused_there == Handshake.TARGET

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tenure.engine._membership.identity_check import meet
-from tenure.engine._network.addresses import dialled, written
+from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.engine._runtime.outcome import Call
 from tenure.engine._runtime.submissions import check_member_id
 from tenure.engine.protocol import Change, MemberChange
@@ -40,7 +40,9 @@ def carry_out(
         MemberChange(
             one.change,
             check_member_id("id", one.id),
-            None if one.address is None else written(*dialled("address", one.address, insecure=config.insecure)),
+            None
+            if one.address is None
+            else format_address(*parse_dial_address("address", one.address, insecure=config.insecure)),
         )
         for one in changes
     ]

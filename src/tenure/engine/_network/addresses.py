@@ -12,12 +12,12 @@ import socket
 
 from tenure.config import refuse
 
-__all__ = ["dialled", "is_unspecified", "listening", "written"]
+__all__ = ["format_address", "is_unspecified", "parse_dial_address", "resolve_listen_address"]
 
 MOST_NAME_CHARACTERS = 253
 
 
-def dialled(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]:
+def parse_dial_address(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]:
     """Parse the address that peers dial. Port 0 means the port that the member gets when it listens.
 
     With `insecure`, for tests, 0.0.0.0 is allowed: programs on the same machine can reach it.
@@ -35,7 +35,7 @@ def dialled(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]
     return str(address), port
 
 
-def listening(field: str, text: str) -> tuple[str, int]:
+def resolve_listen_address(field: str, text: str) -> tuple[str, int]:
     """Resolve a listen address to a numeric host and a port, preferring IPv4.
 
     Raises:
@@ -58,7 +58,7 @@ def listening(field: str, text: str) -> tuple[str, int]:
     return str(best[4][0]), port
 
 
-def written(host: str, port: int) -> str:
+def format_address(host: str, port: int) -> str:
     """Format a host and a port as "host:port"."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 

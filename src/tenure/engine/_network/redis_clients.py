@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_listen_address, refuse
-from tenure.engine._network.addresses import dialled, is_unspecified, listening, written
+from tenure.engine._network.addresses import format_address, is_unspecified, parse_dial_address, resolve_listen_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -33,14 +33,14 @@ class RedisPlace(NamedTuple):
 def redis_place(address: str | None, listen: str | None, peer_host: str) -> RedisPlace | None:
     """A member that listens on all addresses is reached on the host where its peers reach it."""
     if address is not None and listen is not None:
-        return RedisPlace(dialled("redis", address), listening("redis_listen", listen))
+        return RedisPlace(parse_dial_address("redis", address), resolve_listen_address("redis_listen", listen))
     only = listen if address is None else address
     if only is None:
         return None
-    host, port = place = listening("redis", only)
+    host, port = place = resolve_listen_address("redis", only)
     if is_unspecified(host):
         return RedisPlace((peer_host, port), place)
-    return RedisPlace(dialled("redis", only), place)  # keep a name unresolved: certificates may contain it
+    return RedisPlace(parse_dial_address("redis", only), place)  # keep a name unresolved: certificates may contain it
 
 
 class RedisClients:
@@ -96,10 +96,10 @@ class RedisClients:
         )
         return self.front
 
-    def explain(self, because: Callable[[], str], has_leader: bool) -> None:
+    def explain(self, diagnosis: Callable[[], str], has_leader: bool) -> None:
         """Let INFO say why no leader is known. `tenure.connect` puts that into its timeouts."""
         if self.front is not None:
-            text = "" if has_leader else " ".join(because().removeprefix("; ").split())
+            text = "" if has_leader else " ".join(diagnosis().removeprefix("; ").split())
             self.front.set_obstacle(text.encode(errors="replace"))
 
 
@@ -114,7 +114,7 @@ class RedisProperties:
         if self._redis.place is None or self._redis.front is None:
             return None
         host, port = self._redis.place.reached
-        return written(host, port or self._redis.front.port or 0)
+        return format_address(host, port or self._redis.front.port or 0)
 
     @property
     def redis_counters(self) -> Mapping[str, int]:

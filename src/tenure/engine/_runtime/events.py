@@ -206,18 +206,18 @@ class EventPump(Leadership):
         lifecycle: Lifecycle,
         follow: Callable[[int, int], None] = lambda kind, code: None,
         *,
-        further: Sequence[Leadership] = (),
+        other_groups: Sequence[Leadership] = (),
         explain: Callable[[bool], None] = lambda has_leader: None,
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        """`further` has the handlers of the groups after the first, in order.
+        """`other_groups` has the handlers of the groups after the first, in order.
 
         `explain` is told whether a leader is known, whenever no event has come for half a second.
         `check` is called then, too.
         """
         super().__init__(core, lifecycle, follow)
         self._host = core
-        self._groups = (self, *further)
+        self._groups = (self, *other_groups)
         self._room = Room(core.member_id)
         self._explain = explain
         self._check = check

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tenure._host.python.group_core import GroupCore
     from tenure.engine._runtime.outcome import Outcome
 
-__all__ = ["PatchedCore", "check_threads", "new_thread", "suited"]
+__all__ = ["PatchedCore", "check_threads", "gevent_aware", "new_thread"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -104,7 +104,7 @@ def check_threads() -> None:
         )
 
 
-def suited(core: Core) -> Core:
+def gevent_aware(core: Core) -> Core:
     """`core`, or under gevent one whose waiting calls let other greenlets run."""
     # `PatchedCore` forwards every attribute that an engine uses.
     return core if gevent_monkey() is None else cast("Core", PatchedCore(core))

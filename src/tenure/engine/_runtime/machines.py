@@ -26,7 +26,7 @@ class Machines(NamedTuple):
 
     first: StateMachine | NativeMachine
     in_python: CheckedMachine | None
-    further: tuple[KeyValueMachine, ...]
+    other_groups: tuple[KeyValueMachine, ...]
 
 
 def checked_machines(first: StateMachine | NativeMachine, groups: object, member_id: int) -> Machines:
@@ -34,10 +34,10 @@ def checked_machines(first: StateMachine | NativeMachine, groups: object, member
     in_python = None if isinstance(first, NativeMachine) else CheckedMachine(first)
     if in_python is not None and in_python.lacks is not None:
         logger.warning("member %d takes no snapshots: %s has no method %s", member_id, in_python.name, in_python.lacks)
-    further = further_machines(groups, first)
+    other_groups = machines_of_other_groups(groups, first)
     if isinstance(first, KeyValueMachine):
         load_request_languages()
-    return Machines(first, in_python, further)
+    return Machines(first, in_python, other_groups)
 
 
 def load_request_languages() -> None:
@@ -48,7 +48,7 @@ def load_request_languages() -> None:
     import tenure._store.transaction  # noqa: F401 - importing a language registers it with the store
 
 
-def further_machines(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
+def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
     """Create the state machines of the groups after the first."""
     if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
         raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")

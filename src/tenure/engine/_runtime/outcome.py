@@ -187,28 +187,28 @@ def failure_name(code: int) -> str | None:
     return FAILURES.get(code, f"code_{code}")
 
 
-def timed_out(call: Call, because: str = "") -> TenureError:
-    """The error for a deadline that passed after the submission had started. `because` is appended to the message."""
+def timed_out(call: Call, diagnosis: str = "") -> TenureError:
+    """The error for a deadline that passed after the submission had started. `diagnosis` is appended to the message."""
     if call is Call.WRITE:
         return OutcomeUnknown(
-            f"no outcome before the deadline: the command may take effect now, later or never{because}"
+            f"no outcome before the deadline: the command may take effect now, later or never{diagnosis}"
         )
-    return Timeout(f"the deadline passed{because}")
+    return Timeout(f"the deadline passed{diagnosis}")
 
 
-def given_up(call: Call, because: str = "") -> TenureError:
-    """The error for a deadline that passed before the submission started. `because` is appended to the message."""
+def given_up(call: Call, diagnosis: str = "") -> TenureError:
+    """The error for a deadline that passed before the submission started. `diagnosis` is appended to the message."""
     if call is Call.WRITE:
         return Timeout(
-            f"no leader took the command before the deadline: it was not carried out, and never will be{because}"
+            f"no leader took the command before the deadline: it was not carried out, and never will be{diagnosis}"
         )
-    return Timeout(f"the deadline passed{because}")
+    return Timeout(f"the deadline passed{diagnosis}")
 
 
 class Outcomes:
     """Turns codes into errors for one member. Immutable; any thread may ask."""
 
-    __slots__ = ("_addresses", "_failure", "_gauges", "_max_command_bytes", "because")
+    __slots__ = ("_addresses", "_failure", "_gauges", "_max_command_bytes", "diagnosis")
 
     def __init__(
         self,
@@ -216,17 +216,17 @@ class Outcomes:
         max_command_bytes: int,
         failure: Callable[[], str | None] = lambda: None,
         gauges: Callable[[], Mapping[str, int]] = dict,
-        because: Callable[[], str] = str,
+        diagnosis: Callable[[], str] = str,
     ) -> None:
         """`failure` returns why the member failed, and `gauges` the details.
 
-        `because` returns why the group has no leader, as a suffix for a message, or an empty string.
+        `diagnosis` returns why the group has no leader, as a suffix for a message, or an empty string.
         """
         self._addresses = addresses
         self._max_command_bytes = max_command_bytes
         self._failure = failure
         self._gauges = gauges
-        self.because = because
+        self.diagnosis = diagnosis
 
     def error(
         self, call: Call, code: int, leader: int = 0, *, size_bytes: int = 0, index: int = 0, value: bytes | None = None
@@ -286,7 +286,7 @@ class Outcomes:
                     return directory_removed(self._gauges())
                 return stopped_by(cause)
             case Code.GIVEN_UP:
-                return given_up(call, self.because())
+                return given_up(call, self.diagnosis())
             case Code.UNKNOWN:
                 if call is Call.WRITE:
                     return OutcomeUnknown("this member or the leader stopped before the outcome was known")

@@ -35,7 +35,7 @@ class Submissions:
     Attributes:
         attempt_s: how long a quorum read waits before it is sent again, under a new id.
         retry_s: how long to wait before retrying after a temporary refusal.
-        because: returns what keeps calls from being answered, as a suffix for an error message.
+        diagnosis: returns what keeps calls from being answered, as a suffix for an error message.
         try_lease_read: the compiled fence.
     """
 
@@ -47,7 +47,7 @@ class Submissions:
         self._group = group
         self._outcomes = outcomes
         self._config = config
-        self.because = outcomes.because
+        self.diagnosis = outcomes.diagnosis
         self.attempt_s = config.election_timeout_s
         self.retry_s = config.tick_s
         self.try_lease_read = core.fence.try_lease_read
@@ -93,7 +93,7 @@ class Submissions:
 
     def unconfirmed(self) -> Timeout:
         """The error of a read that no quorum has confirmed."""
-        return Timeout(f"no quorum confirmed in time{self.because()}")
+        return Timeout(f"no quorum confirmed in time{self.diagnosis()}")
 
     def verify(self, outcome: Outcome) -> None:
         """Raise `NotLeader` unless this member led when the read was confirmed."""
@@ -169,7 +169,7 @@ class Submissions:
             self._lifecycle.check()  # a closing host also refuses with Overloaded
             raise
         if outcome is None:
-            raise timed_out(call, self.because())
+            raise timed_out(call, self.diagnosis())
         return outcome
 
     def pause(self, deadline_ns: int) -> None:
