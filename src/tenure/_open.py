@@ -94,7 +94,7 @@ def open_member(
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
     store = start_member(directory, given, front_ends)
-    Reopener(store, partial(start_member, store.engine.directory, given, front_ends))
+    Reopener(store, partial(start_member, store.engine.directory, given, front_ends))  # the store keeps it
     return store
 
 

@@ -1,9 +1,9 @@
 """`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
 
 A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
-this process. Under a lease both are one compiled call, see `LeaseReads`; `key_reads` has all others. A write
-is a request that the leader evaluates, including any condition on the key. So two callers never race between a check
-and a write. Any thread may call anything; `aio` is the same for asyncio.
+this process. Under a lease both are one compiled call, see `LeaseReads`; `key_reads` has all other reads. A write is a
+request that the leader evaluates, including any condition on the key. So two callers never race between a check and a
+write. Any thread may call anything; `aio` is the same for asyncio.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
 clocks do. Around the moment of expiry, a read asks the leader.
