@@ -51,18 +51,18 @@ cdef void resp_release(RespParser* parser) noexcept nogil
 cdef size_t resp_wanted(const RespParser* parser, size_t size) noexcept nogil
 
 # Replies. `protocol` is 2 or 3. False without memory.
-cdef bint reply_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
-cdef bint reply_simple(Vec[char]* out, const char* text) noexcept nogil
+cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
+cdef bint emit_simple(Vec[char]* out, const char* text) noexcept nogil
 # `text` begins with the error's name; line ends in it become spaces.
-cdef bint reply_error(Vec[char]* out, const char* text, size_t size) noexcept nogil
-cdef bint reply_integer(Vec[char]* out, int64_t value) noexcept nogil
-cdef bint reply_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
-cdef bint reply_nil(Vec[char]* out, int32_t protocol) noexcept nogil
-cdef bint reply_array(Vec[char]* out, int64_t count) noexcept nogil
-cdef bint reply_map(Vec[char]* out, int64_t pairs, int32_t protocol) noexcept nogil
-cdef bint reply_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nogil
+cdef bint emit_error(Vec[char]* out, const char* text, size_t size) noexcept nogil
+cdef bint emit_integer(Vec[char]* out, int64_t value) noexcept nogil
+cdef bint emit_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
+cdef bint emit_nil(Vec[char]* out, int32_t protocol) noexcept nogil
+cdef bint emit_array(Vec[char]* out, int64_t count) noexcept nogil
+cdef bint emit_map(Vec[char]* out, int64_t pairs, int32_t protocol) noexcept nogil
+cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nogil
 # A human-readable text: a verbatim string in RESP3.
-cdef bint reply_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil
+cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil
 
 # The number that `text` spells as Redis reads one: decimal, 64 bits, no plus sign, spaces, leading zeros or minus zero.
 cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept nogil

@@ -331,16 +331,16 @@ cdef bint put_head(Vec[char]* out, char mark, int64_t number, size_t room) noexc
     return put(out, b"\r\n", 2)
 
 
-cdef bint reply_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
+cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
     return out.reserve(out.size + size) and put(out, bytes, size)
 
 
-cdef bint reply_simple(Vec[char]* out, const char* text) noexcept nogil:
+cdef bint emit_simple(Vec[char]* out, const char* text) noexcept nogil:
     cdef size_t size = strlen(text)
     return out.reserve(out.size + size + 3) and put(out, b"+", 1) and put(out, text, size) and put(out, b"\r\n", 2)
 
 
-cdef bint reply_error(Vec[char]* out, const char* text, size_t size) noexcept nogil:
+cdef bint emit_error(Vec[char]* out, const char* text, size_t size) noexcept nogil:
     cdef size_t i
     if not out.reserve(out.size + size + 3):
         return False
@@ -351,35 +351,35 @@ cdef bint reply_error(Vec[char]* out, const char* text, size_t size) noexcept no
     return put(out, b"\r\n", 2)
 
 
-cdef bint reply_integer(Vec[char]* out, int64_t value) noexcept nogil:
+cdef bint emit_integer(Vec[char]* out, int64_t value) noexcept nogil:
     return put_head(out, c":", value, 0)
 
 
-cdef bint reply_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
+cdef bint emit_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
     return put_head(out, c"$", <int64_t>size, size + 2) and put(out, bytes, size) and put(out, b"\r\n", 2)
 
 
-cdef bint reply_nil(Vec[char]* out, int32_t protocol) noexcept nogil:
+cdef bint emit_nil(Vec[char]* out, int32_t protocol) noexcept nogil:
     if protocol == 3:
-        return reply_raw(out, b"_\r\n", 3)
-    return reply_raw(out, b"$-1\r\n", 5)
+        return emit_raw(out, b"_\r\n", 3)
+    return emit_raw(out, b"$-1\r\n", 5)
 
 
-cdef bint reply_array(Vec[char]* out, int64_t count) noexcept nogil:
+cdef bint emit_array(Vec[char]* out, int64_t count) noexcept nogil:
     return put_head(out, c"*", count, 0)
 
 
-cdef bint reply_map(Vec[char]* out, int64_t pairs, int32_t protocol) noexcept nogil:
+cdef bint emit_map(Vec[char]* out, int64_t pairs, int32_t protocol) noexcept nogil:
     return put_head(out, c"%", pairs, 0) if protocol == 3 else put_head(out, c"*", pairs * 2, 0)
 
 
-cdef bint reply_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nogil:
+cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nogil:
     return put_head(out, c"~" if protocol == 3 else c"*", count, 0)
 
 
-cdef bint reply_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil:
+cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil:
     if protocol != 3:
-        return reply_bulk(out, bytes, size)
+        return emit_bulk(out, bytes, size)
     return (
         put_head(out, c"=", <int64_t>size + 4, size + 6) and put(out, b"txt:", 4) and put(out, bytes, size)
         and put(out, b"\r\n", 2)
@@ -424,7 +424,7 @@ cdef class RequestParser:
         cdef RespState state = RESP_MORE
         cdef size_t begin = 0, i
         cdef list requests = []
-        if not reply_raw(&self.input, data, len(data)):
+        if not emit_raw(&self.input, data, len(data)):
             raise MemoryError("no memory for input")
         while True:
             state = resp_parse(
@@ -464,29 +464,29 @@ cdef int append_reply(Vec[char]* out, object value, int protocol) except -1:
     cdef bytes text
     cdef bint enough
     if value is None:
-        enough = reply_nil(out, protocol)
+        enough = emit_nil(out, protocol)
     elif isinstance(value, int):
-        enough = reply_integer(out, value)
+        enough = emit_integer(out, value)
     elif isinstance(value, bytes):
         text = value
-        enough = reply_bulk(out, text, len(text))
+        enough = emit_bulk(out, text, len(text))
     elif isinstance(value, str):
         text = value.encode()
         if value.startswith("-"):
-            enough = reply_error(out, <const char*>text + 1, len(text) - 1)
+            enough = emit_error(out, <const char*>text + 1, len(text) - 1)
         else:
-            enough = reply_simple(out, text)
+            enough = emit_simple(out, text)
     elif isinstance(value, dict):
-        enough = reply_map(out, len(value), protocol)
+        enough = emit_map(out, len(value), protocol)
         for key, item in value.items():
             append_reply(out, key, protocol)
             append_reply(out, item, protocol)
     elif isinstance(value, (set, frozenset)):
-        enough = reply_set(out, len(value), protocol)
+        enough = emit_set(out, len(value), protocol)
         for item in value:
             append_reply(out, item, protocol)
     else:
-        enough = reply_array(out, len(value))
+        enough = emit_array(out, len(value))
         for item in value:
             append_reply(out, item, protocol)
     if not enough:

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
-from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, peek_key, say_error
+from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, peek_key, reply_error
 from tenure._store.blocked_requests cimport Waiter, blocked_add, blocked_named
 from tenure._store.node cimport Item
 
@@ -22,10 +22,10 @@ cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t co
 cdef bint take_patience(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil:
     cdef double seconds
     if not parse_float(argument, &seconds) or not seconds < 1e15:
-        say_error(c, b"ERR timeout is not a float or out of range")
+        reply_error(c, b"ERR timeout is not a float or out of range")
         return False
     if seconds < 0:
-        say_error(c, b"ERR timeout is negative")
+        reply_error(c, b"ERR timeout is negative")
         return False
     timeout_ms[0] = <int64_t>(seconds * 1000)
     timeout_ms[0] += timeout_ms[0] == 0 and seconds > 0

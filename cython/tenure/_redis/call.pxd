@@ -2,7 +2,7 @@
 
 A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the
 evaluating thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through
-`changed`, and reply with `say_...`. A read-only command gives the same reply both ways.
+`changed`, and reply with `reply_...`. A read-only command gives the same reply both ways.
 
 A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads,
 then writes. A read that meets an expired key must not report it as gone, because another member may still see it. It sets
@@ -108,7 +108,7 @@ cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
 cdef bint changed(Call* c, bint done) noexcept nogil
 # Replies with the reason why a call is `full`. True if only its own result is too large, so other writes may succeed.
-cdef bint say_no_room(Call* c) noexcept nogil
+cdef bint reply_no_room(Call* c) noexcept nogil
 
 # ---- instants. The state and `now_ms` have the group's time, clients have the date: Unix time as the group sees it.
 
@@ -126,27 +126,27 @@ cdef bint parse_unsigned(Key text, uint64_t* value) noexcept nogil      # only d
 
 # ---- replies
 
-cdef void say_ok(Call* c) noexcept nogil
-cdef void say_simple(Call* c, const char* text) noexcept nogil
-cdef void say_integer(Call* c, int64_t value) noexcept nogil
-cdef void say_bulk(Call* c, Key bytes) noexcept nogil
-cdef void say_text(Call* c, const char* text) noexcept nogil       # as bulk
-cdef void say_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: bulk
-cdef void say_number(Call* c, Key spelled) noexcept nogil          # the same for a number that is already formatted
-cdef void say_nil(Call* c) noexcept nogil
-cdef void say_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
-cdef void say_array(Call* c, uint64_t count) noexcept nogil
-cdef void say_map(Call* c, uint64_t pairs) noexcept nogil
+cdef void reply_ok(Call* c) noexcept nogil
+cdef void reply_simple(Call* c, const char* text) noexcept nogil
+cdef void reply_integer(Call* c, int64_t value) noexcept nogil
+cdef void reply_bulk(Call* c, Key bytes) noexcept nogil
+cdef void reply_text(Call* c, const char* text) noexcept nogil       # as bulk
+cdef void reply_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: bulk
+cdef void reply_number(Call* c, Key spelled) noexcept nogil          # the same for a number that is already formatted
+cdef void reply_nil(Call* c) noexcept nogil
+cdef void reply_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
+cdef void reply_array(Call* c, uint64_t count) noexcept nogil
+cdef void reply_map(Call* c, uint64_t pairs) noexcept nogil
 # Wraps the reply from offset `begin` in an array or map, for a count that was not known in advance.
-cdef void say_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil
-cdef void say_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil
-cdef void say_set(Call* c, uint64_t count) noexcept nogil
-cdef void say_boolean(Call* c, bint value) noexcept nogil          # RESP2: 0 or 1
-cdef void say_error(Call* c, const char* text) noexcept nogil      # begins with its name: "ERR ..."
-cdef void say_syntax(Call* c) noexcept nogil
-cdef void say_wrong_arity(Call* c) noexcept nogil
-cdef void say_wrong_type(Call* c) noexcept nogil
-cdef void say_not_an_integer(Call* c) noexcept nogil
+cdef void reply_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil
+cdef void reply_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil
+cdef void reply_set(Call* c, uint64_t count) noexcept nogil
+cdef void reply_boolean(Call* c, bint value) noexcept nogil          # RESP2: 0 or 1
+cdef void reply_error(Call* c, const char* text) noexcept nogil      # begins with its name: "ERR ..."
+cdef void reply_syntax(Call* c) noexcept nogil
+cdef void reply_wrong_arity(Call* c) noexcept nogil
+cdef void reply_wrong_type(Call* c) noexcept nogil
+cdef void reply_not_an_integer(Call* c) noexcept nogil
 
 # Format a number as Redis does, in at most 32 and 64 characters. Each returns the length.
 cdef uint32_t spell_integer(int64_t value, char* into) noexcept nogil

@@ -6,8 +6,8 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy, strlen
 
 from tenure._net.resp cimport (
-    reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_raw, reply_set, reply_simple,
-    resp_format, resp_integer, resp_is,
+    emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format,
+    resp_integer, resp_is,
 )
 from tenure._store.effects cimport WHOLE_WRITE, end_of, key_find
 from tenure._store.elements cimport (
@@ -82,7 +82,7 @@ cdef Item* find_key(Call* c, Key key) noexcept nogil:
 cdef inline Item* check_type(Call* c, Item* item, Type type, bint* refused) noexcept nogil:
     refused[0] = item != NULL and item.type != type
     if refused[0]:
-        say_wrong_type(c)
+        reply_wrong_type(c)
     return item
 
 
@@ -123,12 +123,12 @@ cdef bint changed(Call* c, bint done) noexcept nogil:
     return done
 
 
-cdef bint say_no_room(Call* c) noexcept nogil:
+cdef bint reply_no_room(Call* c) noexcept nogil:
     cdef char text[160]
     cdef uint64_t size = c.store.head.too_large, most = c.store.head.most_value
     c.store.head.too_large = 0
     if size == 0:
-        say_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
+        reply_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
         return False
     if size == WHOLE_WRITE:
         snprintf(text, sizeof(text), b"ERR a command, script or transaction changes at most %llu bytes (max_unit_bytes)",
@@ -137,7 +137,7 @@ cdef bint say_no_room(Call* c) noexcept nogil:
         snprintf(text, sizeof(text),
                  b"ERR string exceeds maximum allowed size (max_unit_bytes): %llu bytes, where %llu are allowed",
                  <unsigned long long>size, <unsigned long long>most)
-    say_error(c, text)
+    reply_error(c, text)
     return True
 
 
@@ -199,14 +199,14 @@ cdef bint parse_unsigned(Key text, uint64_t* value) noexcept nogil:
 cdef bint take_integer(Call* c, Key argument, int64_t* value) noexcept nogil:
     if parse_integer(argument, value):
         return True
-    say_not_an_integer(c)
+    reply_not_an_integer(c)
     return False
 
 
 cdef bint take_float(Call* c, Key argument, double* value) noexcept nogil:
     if parse_float(argument, value):
         return True
-    say_error(c, b"ERR value is not a valid float")
+    reply_error(c, b"ERR value is not a valid float")
     return False
 
 
@@ -216,25 +216,25 @@ cdef inline void said(Call* c, bint done) noexcept nogil:
     c.lost = c.lost or not done or c.reply.size > MOST_REPLY
 
 
-cdef void say_ok(Call* c) noexcept nogil:
-    said(c, reply_raw(c.reply, b"+OK\r\n", 5))
+cdef void reply_ok(Call* c) noexcept nogil:
+    said(c, emit_raw(c.reply, b"+OK\r\n", 5))
 
 
-cdef void say_simple(Call* c, const char* text) noexcept nogil:
-    said(c, reply_simple(c.reply, text))
+cdef void reply_simple(Call* c, const char* text) noexcept nogil:
+    said(c, emit_simple(c.reply, text))
 
 
-cdef void say_integer(Call* c, int64_t value) noexcept nogil:
-    said(c, reply_integer(c.reply, value))
+cdef void reply_integer(Call* c, int64_t value) noexcept nogil:
+    said(c, emit_integer(c.reply, value))
 
 
-cdef void say_bulk(Call* c, Key bytes) noexcept nogil:
+cdef void reply_bulk(Call* c, Key bytes) noexcept nogil:
     if c.reply.size <= MOST_REPLY:
-        said(c, reply_bulk(c.reply, bytes.bytes, bytes.size))
+        said(c, emit_bulk(c.reply, bytes.bytes, bytes.size))
 
 
-cdef void say_text(Call* c, const char* text) noexcept nogil:
-    said(c, reply_bulk(c.reply, text, strlen(text)))
+cdef void reply_text(Call* c, const char* text) noexcept nogil:
+    said(c, emit_bulk(c.reply, text, strlen(text)))
 
 
 cdef uint32_t spell_integer(int64_t value, char* into) noexcept nogil:
@@ -253,79 +253,79 @@ cdef uint32_t spell_float(double value, char* into) noexcept nogil:
     return <uint32_t>snprintf(into, 64, b"%.17g", value)
 
 
-cdef void say_float(Call* c, double value) noexcept nogil:
+cdef void reply_float(Call* c, double value) noexcept nogil:
     cdef char text[64]
     cdef Key spelled
     spelled.bytes = text
     spelled.size = spell_float(value, text)
-    say_number(c, spelled)
+    reply_number(c, spelled)
 
 
-cdef void say_number(Call* c, Key spelled) noexcept nogil:
+cdef void reply_number(Call* c, Key spelled) noexcept nogil:
     if c.protocol != 3:
-        say_bulk(c, spelled)
+        reply_bulk(c, spelled)
         return
-    said(c, reply_raw(c.reply, b",", 1))
-    said(c, reply_raw(c.reply, spelled.bytes, spelled.size))
-    said(c, reply_raw(c.reply, b"\r\n", 2))
+    said(c, emit_raw(c.reply, b",", 1))
+    said(c, emit_raw(c.reply, spelled.bytes, spelled.size))
+    said(c, emit_raw(c.reply, b"\r\n", 2))
 
 
-cdef void say_nil(Call* c) noexcept nogil:
-    said(c, reply_nil(c.reply, c.protocol))
+cdef void reply_nil(Call* c) noexcept nogil:
+    said(c, emit_nil(c.reply, c.protocol))
 
 
-cdef void say_nil_array(Call* c) noexcept nogil:
-    said(c, reply_nil(c.reply, 3) if c.protocol == 3 else reply_raw(c.reply, b"*-1\r\n", 5))
+cdef void reply_nil_array(Call* c) noexcept nogil:
+    said(c, emit_nil(c.reply, 3) if c.protocol == 3 else emit_raw(c.reply, b"*-1\r\n", 5))
 
 
-cdef void say_array(Call* c, uint64_t count) noexcept nogil:
-    said(c, reply_array(c.reply, <int64_t>count))
+cdef void reply_array(Call* c, uint64_t count) noexcept nogil:
+    said(c, emit_array(c.reply, <int64_t>count))
 
 
-cdef void say_map(Call* c, uint64_t pairs) noexcept nogil:
-    said(c, reply_map(c.reply, <int64_t>pairs, c.protocol))
+cdef void reply_map(Call* c, uint64_t pairs) noexcept nogil:
+    said(c, emit_map(c.reply, <int64_t>pairs, c.protocol))
 
 
-cdef void say_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil:
+cdef void reply_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil:
     cdef size_t end = c.reply.size
-    say_array(c, count)
+    reply_array(c, count)
     rotate(c.reply.data + begin, c.reply.data + end, c.reply.data + c.reply.size)
 
 
-cdef void say_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil:
+cdef void reply_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil:
     cdef size_t end = c.reply.size
-    say_map(c, pairs)
+    reply_map(c, pairs)
     rotate(c.reply.data + begin, c.reply.data + end, c.reply.data + c.reply.size)
 
 
-cdef void say_set(Call* c, uint64_t count) noexcept nogil:
-    said(c, reply_set(c.reply, <int64_t>count, c.protocol))
+cdef void reply_set(Call* c, uint64_t count) noexcept nogil:
+    said(c, emit_set(c.reply, <int64_t>count, c.protocol))
 
 
-cdef void say_boolean(Call* c, bint value) noexcept nogil:
+cdef void reply_boolean(Call* c, bint value) noexcept nogil:
     if c.protocol == 3:
-        said(c, reply_raw(c.reply, b"#t\r\n" if value else b"#f\r\n", 4))
+        said(c, emit_raw(c.reply, b"#t\r\n" if value else b"#f\r\n", 4))
     else:
-        say_integer(c, value)
+        reply_integer(c, value)
 
 
-cdef void say_error(Call* c, const char* text) noexcept nogil:
-    said(c, reply_error(c.reply, text, strlen(text)))
+cdef void reply_error(Call* c, const char* text) noexcept nogil:
+    said(c, emit_error(c.reply, text, strlen(text)))
 
 
-cdef void say_syntax(Call* c) noexcept nogil:
-    say_error(c, b"ERR syntax error")
+cdef void reply_syntax(Call* c) noexcept nogil:
+    reply_error(c, b"ERR syntax error")
 
 
-cdef void say_wrong_arity(Call* c) noexcept nogil:
+cdef void reply_wrong_arity(Call* c) noexcept nogil:
     cdef char text[160]
     snprintf(text, sizeof(text), b"ERR wrong number of arguments for '%s' command", c.command.name)
-    say_error(c, text)
+    reply_error(c, text)
 
 
-cdef void say_wrong_type(Call* c) noexcept nogil:
-    say_error(c, b"WRONGTYPE Operation against a key holding the wrong kind of value")
+cdef void reply_wrong_type(Call* c) noexcept nogil:
+    reply_error(c, b"WRONGTYPE Operation against a key holding the wrong kind of value")
 
 
-cdef void say_not_an_integer(Call* c) noexcept nogil:
-    say_error(c, b"ERR value is not an integer or out of range")
+cdef void reply_not_an_integer(Call* c) noexcept nogil:
+    reply_error(c, b"ERR value is not an integer or out of range")

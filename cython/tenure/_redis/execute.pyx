@@ -5,8 +5,8 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport free, malloc
 from libc.string cimport strlen
 
-from tenure._net.resp cimport reply_error
-from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, say_no_room
+from tenure._net.resp cimport emit_error
+from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, reply_no_room
 from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.store cimport store_undo, store_atomic_write
@@ -41,7 +41,7 @@ cdef void refuse_unknown(const Key* arguments, uint32_t count, Vec[char]* reply)
         size = shown(text, size, b"'", 1)
         size = shown(text, size, arguments[i].bytes, min(arguments[i].size, SHOWN_BYTES - (size - 1 - begun)))
         size = shown(text, size, b"' ", 2)
-    reply_error(reply, text, size)
+    emit_error(reply, text, size)
 
 
 cdef void refuse_subcommand(const char* container, Key word, Vec[char]* reply) noexcept nogil:
@@ -52,7 +52,7 @@ cdef void refuse_subcommand(const char* container, Key word, Vec[char]* reply) n
     for i in range(<uint32_t>strlen(container)):
         text[size] = container[i] - 32      # names are lower-case letters
         size += 1
-    reply_error(reply, text, shown(text, size, b" HELP.", 6))
+    emit_error(reply, text, shown(text, size, b" HELP.", 6))
 
 
 cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil:
@@ -65,7 +65,7 @@ cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char
         return NULL
     elif not arity_fits(command, count):
         snprintf(text, sizeof(text), b"ERR wrong number of arguments for '%s' command", command.name)
-        reply_error(reply, text, strlen(text))
+        emit_error(reply, text, strlen(text))
         return NULL
     return command
 
@@ -94,7 +94,7 @@ cdef void end_atomic_write(Call* c, size_t before, const Savepoint* savepoint) n
         store_undo(c.store, savepoint)
     if c.full:
         c.reply.size = before
-        c.full = not say_no_room(c)
+        c.full = not reply_no_room(c)
 
 
 cdef bint keep_savepoint(Call* c, const Savepoint* savepoint) noexcept nogil:

@@ -5,7 +5,7 @@ from libc.string cimport strcmp
 
 from tenure._redis.call cimport (
     FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SERVER, GROUP_SET,
-    GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed, say_error, say_ok,
+    GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed, reply_error, reply_ok,
 )
 from tenure._redis.table cimport declare
 from tenure._store.keyspace_events cimport (
@@ -70,10 +70,10 @@ cdef void announce(Call* c, uint32_t event_class, const char* event, uint32_t da
 cdef void set_event_flags(Call* c) noexcept nogil:
     cdef uint32_t event_flags
     if not event_flags_read(c.arguments[1], &event_flags):
-        say_error(c, b"ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
-                     b"character. Use 'Ag$lshzxeKEtmdn'.")
+        reply_error(c, b"ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
+                    b"character. Use 'Ag$lshzxeKEtmdn'.")
     elif changed(c, event_flags_set(&c.store.head, c.arguments[1])):
-        say_ok(c)
+        reply_ok(c)
 
 
 declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",

@@ -9,8 +9,8 @@ from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
 )
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_raw
-from tenure._redis.call cimport FLAG_WHILE_PAUSED, Call, Command, say_array, say_error, say_nil_array
+from tenure._net.resp cimport emit_raw
+from tenure._redis.call cimport FLAG_WHILE_PAUSED, Call, Command, reply_array, reply_error, reply_nil_array
 from tenure._redis.execute cimport check_request, execute_atomic_write, resume_atomic_write
 from tenure._redis.scripting.script_runs cimport busy_with
 from tenure._redis.users.users cimport (
@@ -187,7 +187,7 @@ cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
     user_release(&u)
     if why != ALLOWED:
         tell_refusal(why, c.command, text)
-        say_error(c, text)
+        reply_error(c, text)
     return why != ALLOWED
 
 
@@ -229,7 +229,7 @@ cdef int end_command(Running* running) noexcept nogil:
         c.reply.clear()
     elif c.lost:
         c.reply.clear()
-        say_error(c, b"ERR the command was executed, but there is no memory for its reply")
+        reply_error(c, b"ERR the command was executed, but there is no memory for its reply")
     arguments_release(&running.arguments)
     if c.blocked:
         return EVALUATION_BLOCKED
@@ -306,7 +306,7 @@ cdef int execute_parts(Running* t) noexcept nogil:
         kind = take_number(&t.r)
         if kind == PART_REPLY and not t.r.bad:
             reply = take_bytes(&t.r)
-            t.c.lost = not reply_raw(t.c.reply, reply.bytes, reply.size) or t.c.lost
+            t.c.lost = not emit_raw(t.c.reply, reply.bytes, reply.size) or t.c.lost
         elif kind == PART_COMMAND:
             code = execute_part(t)
         else:
@@ -323,7 +323,7 @@ cdef int end_transaction(Running* t, int code) noexcept nogil:
         store_undo(c.store, &t.before)
         c.reply.clear()
     if code == EVALUATION_DONE and c.full:
-        say_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
+        reply_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
     elif code == EVALUATION_DONE and c.lost:
         return EVALUATION_NO_MEMORY
     return code
@@ -348,12 +348,12 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
     c.pausable = True
     code = unchanged(store, r, watched, &same)
     if code == EVALUATION_DONE and not same:
-        say_nil_array(c)
+        reply_nil_array(c)
         return EVALUATION_DONE
     if code == EVALUATION_DONE:
         t.r = r[0]
         t.left = count
-        say_array(c, count)
+        reply_array(c, count)
         code = execute_parts(&t)
     return code if code == EVALUATION_PAUSED else end_transaction(&t, code)
 
@@ -363,7 +363,7 @@ cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept 
     cdef const char* refusal = b"-ERR the command was executed, but its reply is too large: ask for less at once\r\n"
     if code == EVALUATION_DONE and answer.size > max(<uint64_t>MOST_ANSWER, store.head.most_value) + ANSWER_HEAD:
         answer.clear()
-        reply_raw(answer, refusal, strlen(refusal))
+        emit_raw(answer, refusal, strlen(refusal))
     return code
 
 
@@ -429,9 +429,9 @@ cdef bint answer_while_paused(Store* store, const char* request, uint32_t size, 
     busy = busy_with(&running.c)
     if busy == NULL:
         return False
-    return reply_raw(answer, b"-", 1) and (
-        not request[1] & IS_TRANSACTION or reply_raw(answer, ABORTED, strlen(ABORTED))) and reply_raw(
-            answer, busy, strlen(busy)) and reply_raw(answer, b"\r\n", 2)
+    return emit_raw(answer, b"-", 1) and (
+        not request[1] & IS_TRANSACTION or emit_raw(answer, ABORTED, strlen(ABORTED))) and emit_raw(
+            answer, busy, strlen(busy)) and emit_raw(answer, b"\r\n", 2)
 
 
 cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answer) noexcept nogil:

@@ -28,5 +28,5 @@ cdef const Command* command_of(const Key* arguments, uint32_t count) noexcept no
 cdef uint32_t commands_count() noexcept nogil
 cdef const Command* command_at(uint32_t i) noexcept nogil       # by name
 # HELP of a command that has subcommands: what the table says of each.
-cdef void say_help(Call* c) noexcept nogil
+cdef void reply_help(Call* c) noexcept nogil
 cdef bint arity_fits(const Command* command, uint32_t count) noexcept nogil

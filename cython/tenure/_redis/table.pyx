@@ -7,8 +7,8 @@ from libc.string cimport memset, strchr, strcmp, strlen, strncmp
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS,
-    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, FLAG_WRITE, say_array,
-    say_simple,
+    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, FLAG_WRITE, reply_array,
+    reply_simple,
 )
 
 cdef enum:
@@ -146,19 +146,19 @@ cdef bint arity_fits(const Command* command, uint32_t count) noexcept nogil:
     return count == <uint32_t>command.arity if command.arity > 0 else count >= <uint32_t>-command.arity
 
 
-cdef void say_help(Call* c) noexcept nogil:
+cdef void reply_help(Call* c) noexcept nogil:
     cdef size_t container = strchr(c.command.name, c"|") - c.command.name + 1
     cdef const Command* row
     cdef char text[256]
     cdef uint32_t i, found = 0
     for i in range(commands_count()):
         found += strncmp(command_at(i).name, c.command.name, container) == 0
-    say_array(c, found)
+    reply_array(c, found)
     for i in range(commands_count()):
         row = command_at(i)
         if strncmp(row.name, c.command.name, container) == 0:
             snprintf(text, sizeof(text), b"%s: %s", row.name + container, row.summary)
-            say_simple(c, text)
+            reply_simple(c, text)
 
 
 def commands() -> list:

@@ -15,7 +15,7 @@ from tenure._core.blob cimport Blob, blob_release
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport digest_bytes, digest_number, exact_copy, next_random
 from tenure._net.resp cimport (
-    RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespArgument, RespLimits, RespParser, RespState, reply_array, reply_bulk,
+    RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespArgument, RespLimits, RespParser, RespState, emit_array, emit_bulk,
     resp_format, resp_integer, resp_next, resp_parse, resp_release, resp_wanted,
 )
 from tenure._redis.call cimport FLAG_READ, Call, parse_integer, spell_integer
@@ -71,7 +71,7 @@ cdef const char* take_request(RespParser* p, const char* data, size_t size, Outc
     outcome.requests += 1
     outcome.digest = digest_number(outcome.digest, p.arguments.size * 2 + (1 if p.inline_request else 0))
     if again != NULL and p.arguments.size:
-        reply_array(again, <int64_t> p.arguments.size)
+        emit_array(again, <int64_t> p.arguments.size)
     for i in range(p.arguments.size):
         argument = &p.arguments.data[i]
         if argument.offset < behind or argument.offset > p.at or argument.size > p.at - argument.offset:
@@ -79,7 +79,7 @@ cdef const char* take_request(RespParser* p, const char* data, size_t size, Outc
         behind = argument.offset + argument.size
         outcome.digest = digest_bytes(outcome.digest, data + argument.offset, argument.size)
         if again != NULL:
-            reply_bulk(again, data + argument.offset, argument.size)
+            emit_bulk(again, data + argument.offset, argument.size)
             if violation == NULL:
                 violation = judge_number(data + argument.offset, argument.size)
     return violation
@@ -284,7 +284,7 @@ cdef const char* carry_out(
     if c.command == NULL:
         return NULL
     if c.command.run == NULL:
-        reply_array(out, 0)     # a session command, and there is no session here
+        emit_array(out, 0)     # a session command, and there is no session here
         return NULL
     c.arguments = arguments
     c.count = count

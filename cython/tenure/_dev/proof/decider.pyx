@@ -26,7 +26,7 @@ from tenure._dev.proof.world cimport (
 )
 from tenure._host.member cimport gauges_free, gauges_new
 from tenure._host.waiter cimport CLAIM_TAKEN, Caller, Completion
-from tenure._net.resp cimport reply_raw
+from tenure._net.resp cimport emit_raw
 from tenure._redis.call cimport Call
 from tenure._redis.execute cimport check_request, execute_read
 from tenure._redis.request cimport put_command_part, transaction_new
@@ -229,7 +229,7 @@ cdef void answered(
         operation_answer(a.world, a.member, a.operation, STATUS_FAIL, 0, a.attempt)
     else:
         memset(&reply, 0, sizeof(reply))
-        if reply_raw(&reply, value.bytes(), value.size) and reply.push(0) and number_of(
+        if emit_raw(&reply, value.bytes(), value.size) and reply.push(0) and number_of(
                 a.world, a.member, a.world.history.data[a.operation - 1].kind, reply.data, &number):
             operation_answer(a.world, a.member, a.operation, STATUS_OK, number, a.attempt)
         else:
@@ -360,7 +360,7 @@ cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
     cdef int64_t found = 0
     cdef bint done
     memset(&reply, 0, sizeof(reply))
-    done = reply_raw(&reply, b"*3\r\n", 4)
+    done = emit_raw(&reply, b"*3\r\n", 4)
     snprintf(text, sizeof(text), b"GET s:%lld", number)
     done = done and say(store, root, &reply, text)
     snprintf(text, sizeof(text), b"HGET h:%lld n", number)

@@ -139,7 +139,7 @@ cdef void send_data(
         transport_send_data(m.transport, to, DATA_SNAPSHOT, <const char*>&heads, size, NULL, 0)
 
 
-cdef void say_gone(Member* m, uint64_t to, uint64_t index, uint64_t term) noexcept nogil:
+cdef void reply_gone(Member* m, uint64_t to, uint64_t index, uint64_t term) noexcept nogil:
     cdef SnapshotData head
     memset(&head, 0, sizeof(head))
     head.what = DATA_GONE
@@ -158,7 +158,7 @@ cdef void send_piece(Member* m, const SnapshotJob* job) noexcept nogil:
         m.snapshots.renew = True
         gauge_add(&m.gauges.snapshots_damaged, 1)
     if job.code != STORAGE_OK or job.piece.size == 0:
-        say_gone(m, job.peer, job.snapshot.index, job.snapshot.term)
+        reply_gone(m, job.peer, job.snapshot.index, job.snapshot.term)
         return
     head.what = DATA_PIECE_OF if job.in_full else DATA_PIECE
     head.group = m.group
@@ -192,7 +192,7 @@ cdef void serve_piece(
         return
     peer.heard_ns = monotonic_ns
     if head.index > m.snapshots.latest.index or head.index < max(peer.floor, m.raft.log.offset):
-        say_gone(m, to, head.index, head.term)
+        reply_gone(m, to, head.index, head.term)
         return
     if p.state == SNAPSHOT and head.index != peer.index:
         peer.index = head.index

@@ -6,7 +6,7 @@ from libc.string cimport memcpy, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
-    peek_key, read_typed, say_array, say_error, say_integer, say_nil, say_syntax, string_of, take_integer,
+    peek_key, read_typed, reply_array, reply_error, reply_integer, reply_nil, reply_syntax, string_of, take_integer,
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
@@ -50,7 +50,7 @@ cdef bint take_type(Call* c, Key word, Field* f) noexcept nogil:
         word.size < 2 or not (f.is_signed or word.bytes[0] == c"u") or not parse_integer(digits, &width)
         or not 1 <= width <= (64 if f.is_signed else 63)
     ):
-        say_error(c, b"ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
+        reply_error(c, b"ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
         return False
     f.width = <uint32_t>width
     return True
@@ -66,7 +66,7 @@ cdef bint take_offset(Call* c, Key word, Field* f) noexcept nogil:
         not parse_integer(word, &offset) or not 0 <= offset < <int64_t>MOST_VALUE * 8
         or offset * (f.width if counts_fields else 1) >= <int64_t>MOST_VALUE * 8
     ):
-        say_error(c, b"ERR bit offset is not an integer or out of range")
+        reply_error(c, b"ERR bit offset is not an integer or out of range")
         return False
     f.offset = <uint64_t>offset * (f.width if counts_fields else 1)
     return True
@@ -80,7 +80,7 @@ cdef bint take_overflow(Call* c, Key word, Overflow* overflow) noexcept nogil:
     elif is_word(word, b"fail"):
         overflow[0] = FAIL
     else:
-        say_error(c, b"ERR Invalid OVERFLOW type specified")
+        reply_error(c, b"ERR Invalid OVERFLOW type specified")
         return False
     return True
 
@@ -103,7 +103,7 @@ cdef bint take_fields(Call* c, Vec[Field]* fields) noexcept nogil:
         elif is_word(c.arguments[i], b"incrby") and left >= 3:
             f.action = INCREMENT
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         f.overflow = overflow
         f.number = 0
@@ -175,16 +175,16 @@ cdef bint answer_field(Call* c, Key value, const Field* f, uint64_t* bits) noexc
     """True: the field changes to `bits`."""
     cdef Wide old = read_field(value, f), fresh
     if f.action == GET:
-        say_integer(c, <int64_t>old)
+        reply_integer(c, <int64_t>old)
         return False
     if f.action == INCREMENT:
         fresh = old + f.number
     else:
         fresh = <Wide>f.number if f.is_signed else <Wide><uint64_t>f.number
     if not fit(f, &fresh):
-        say_nil(c)
+        reply_nil(c)
         return False
-    say_integer(c, <int64_t>(fresh if f.action == INCREMENT else old))
+    reply_integer(c, <int64_t>(fresh if f.action == INCREMENT else old))
     bits[0] = <uint64_t>fresh
     return fresh != old
 
@@ -247,7 +247,7 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
     for i in range(fields.size):
         writes += fields.data[i].action != GET
     if only_reads and writes:
-        say_error(c, b"ERR BITFIELD_RO only supports the GET subcommand")
+        reply_error(c, b"ERR BITFIELD_RO only supports the GET subcommand")
         fields.release()
         return
     if writes:
@@ -255,7 +255,7 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
     else:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if not refused and make_room(c, &fields, item):
-        say_array(c, fields.size)
+        reply_array(c, fields.size)
         if writes > FEW_WRITES:
             run_on_copy(c, &fields)
         else:

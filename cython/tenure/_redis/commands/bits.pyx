@@ -6,7 +6,7 @@ from libc.string cimport memcpy, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
-    read_typed, say_error, say_integer, say_syntax, string_of, take_integer,
+    read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport MOST_VALUE
@@ -30,7 +30,7 @@ cdef struct Span:
 cdef bint take_offset(Call* c, int64_t* offset) noexcept nogil:
     if parse_integer(c.arguments[2], offset) and 0 <= offset[0] < <int64_t>MOST_VALUE * 8:
         return True
-    say_error(c, b"ERR bit offset is not an integer or out of range")
+    reply_error(c, b"ERR bit offset is not an integer or out of range")
     return False
 
 
@@ -41,7 +41,7 @@ cdef void getbit(Call* c) noexcept nogil:
     if take_offset(c, &offset):
         item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
         if not refused:
-            say_integer(c, bit_at(string_of(c, item), <uint64_t>offset))
+            reply_integer(c, bit_at(string_of(c, item), <uint64_t>offset))
 
 
 cdef void setbit(Call* c) noexcept nogil:
@@ -54,7 +54,7 @@ cdef void setbit(Call* c) noexcept nogil:
     if not take_offset(c, &offset):
         return
     if not parse_integer(c.arguments[3], &bit) or not 0 <= bit <= 1:
-        say_error(c, b"ERR bit is not an integer or out of range")
+        reply_error(c, b"ERR bit is not an integer or out of range")
         return
     item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if refused:
@@ -69,7 +69,7 @@ cdef void setbit(Call* c) noexcept nogil:
         byte.size = 1
         if not changed(c, splice_string(&c.store.head, c.database, c.arguments[1], at, 1, byte)):
             return
-    say_integer(c, old)
+    reply_integer(c, old)
 
 
 # -------------------------------------------------------------------------------------------------------------- spans
@@ -79,7 +79,7 @@ cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
     unit[0] = 1 if is_word(word, b"bit") else 8
     if unit[0] == 1 or is_word(word, b"byte"):
         return True
-    say_syntax(c)
+    reply_syntax(c)
     return False
 
 
@@ -125,21 +125,21 @@ cdef void bitcount(Call* c) noexcept nogil:
     if refused:
         return
     if item == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     if c.count == 3 or c.count > 5:
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count > 3:
         if not take_integer(c, c.arguments[2], &start) or not take_integer(c, c.arguments[3], &end):
             return
         if start < 0 and end < 0 and start > end:
-            say_integer(c, 0)
+            reply_integer(c, 0)
             return
         if c.count == 5 and not take_unit(c, c.arguments[4], &unit):
             return
     value = string_of(c, item)
-    say_integer(c, <int64_t>count_ones(value, span_of(start, end, unit, value.size)))
+    reply_integer(c, <int64_t>count_ones(value, span_of(start, end, unit, value.size)))
 
 
 cdef int64_t find_bit(Key value, Span span, bint bit) noexcept nogil:
@@ -165,16 +165,16 @@ cdef void bitpos(Call* c) noexcept nogil:
     if not take_integer(c, c.arguments[2], &bit):
         return
     if not 0 <= bit <= 1:
-        say_error(c, b"ERR The bit argument must be 1 or 0.")
+        reply_error(c, b"ERR The bit argument must be 1 or 0.")
         return
     item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if refused:
         return
     if item == NULL:
-        say_integer(c, -1 if bit else 0)
+        reply_integer(c, -1 if bit else 0)
         return
     if c.count > 6:
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count > 3 and not take_integer(c, c.arguments[3], &start):
         return
@@ -187,7 +187,7 @@ cdef void bitpos(Call* c) noexcept nogil:
     found = find_bit(value, span, bit)
     if found < 0 and not bit and c.count < 5 and span.first <= span.last:
         found = <int64_t>value.size * 8     # the first bit after the end
-    say_integer(c, found)
+    reply_integer(c, found)
 
 
 # -------------------------------------------------------------------------------------------------------- combinations
@@ -206,10 +206,10 @@ cdef bint take_operation(Call* c, Operation* operation) noexcept nogil:
     elif is_word(c.arguments[1], b"not"):
         operation[0] = NOT
     else:
-        say_syntax(c)
+        reply_syntax(c)
         return False
     if operation[0] == NOT and c.count != 4:
-        say_error(c, b"ERR BITOP NOT must be called with a single source key.")
+        reply_error(c, b"ERR BITOP NOT must be called with a single source key.")
         return False
     return True
 
@@ -242,7 +242,7 @@ cdef void bitop(Call* c) noexcept nogil:
         size = max(size, <uint64_t>value.size)
     if size == 0:
         if changed(c, drop_key(&c.store.head, c.database, c.arguments[2])):
-            say_integer(c, 0)
+            reply_integer(c, 0)
         return
     memset(&result, 0, sizeof(result))
     if not changed(c, may_have(&c.store.head, c.database, size, 0) and result.reserve(size)):
@@ -253,7 +253,7 @@ cdef void bitop(Call* c) noexcept nogil:
     value.bytes = result.data
     value.size = <uint32_t>size
     if changed(c, put_string(&c.store.head, c.database, c.arguments[2], NEVER, value)):
-        say_integer(c, <int64_t>size)
+        reply_integer(c, <int64_t>size)
     result.release()
 
 

@@ -6,7 +6,7 @@ from libc.string cimport strlen
 from tenure._redis.blocked cimport still_lacks, take_patience, wait_for
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
-    GROUP_SORTED_SET, Call, find_typed, parse_integer, say_array, say_bulk, say_nil, say_nil_array,
+    GROUP_SORTED_SET, Call, find_typed, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
@@ -62,12 +62,12 @@ cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
         return
     if i == last:
         if not wait_for(c, c.arguments + 1, last - 1, timeout_ms, False, NO_NOTE):
-            say_nil_array(c)
+            reply_nil_array(c)
         return
     arguments[0] = c.arguments[0]
     arguments[1] = c.arguments[i]
-    say_array(c, 3 if type == TYPE_SORTED_SET else 2)
-    say_bulk(c, arguments[1])
+    reply_array(c, 3 if type == TYPE_SORTED_SET else 2)
+    reply_bulk(c, arguments[1])
     inside = c.reply.size
     make(c, name, arguments, 2)
     if type == TYPE_SORTED_SET and not c.lost:
@@ -105,7 +105,7 @@ cdef void pop_several(Call* c, const char* name) noexcept nogil:
         return
     c.reply.size = before
     if not wait_for(c, c.arguments + 3, <uint32_t>keys, timeout_ms, False, NO_NOTE):
-        say_nil_array(c)
+        reply_nil_array(c)
 
 
 cdef void blmpop(Call* c) noexcept nogil:
@@ -124,7 +124,7 @@ cdef void move(Call* c, const char* name) noexcept nogil:
         return
     if first_with_something(c, 1, 2, TYPE_LIST, &refused) == 2:
         if not wait_for(c, c.arguments + 1, 1, timeout_ms, False, NO_NOTE):
-            say_nil(c)
+            reply_nil(c)
     elif not refused:
         make(c, name, c.arguments, c.count - 1)
 

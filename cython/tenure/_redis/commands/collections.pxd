@@ -8,11 +8,11 @@ from tenure._store.elements cimport Type
 # Whether a reply can have that many elements, if they are empty. False: the reply says that it cannot.
 cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil
 # HLEN, SCARD, ZCARD.
-cdef void say_elements_count(Call* c, Type type) noexcept nogil
+cdef void reply_elements_count(Call* c, Type type) noexcept nogil
 # HDEL, SREM, ZREM: key element [element ...]
 cdef void remove_elements(Call* c, Type type) noexcept nogil
 # HRANDFIELD, ZRANDMEMBER: key [count [`with_values`]]. Replies with random elements, optionally with their values.
-cdef void say_random_elements(Call* c, Type type, const char* with_values) noexcept nogil
+cdef void reply_random_elements(Call* c, Type type, const char* with_values) noexcept nogil
 # LMPOP, ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position after the last key, where one of the
 # two words is; 0: the reply has the error.
 cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil

@@ -5,8 +5,8 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, find_key, is_word, parse_float, say_bulk,
-    say_error, say_nil, say_ok, say_syntax, spell_integer, take_integer, time_of_date,
+    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, find_key, is_word, parse_float, reply_bulk,
+    reply_error, reply_nil, reply_ok, reply_syntax, spell_integer, take_integer, time_of_date,
 )
 from tenure._redis.commands.lists cimport push_one
 from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, piece_bytes
@@ -75,7 +75,7 @@ cdef void dump(Call* c) noexcept nogil:
     cdef Key bytes
     cdef char kind
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
         return
     memset(&w, 0, sizeof(w))
     kind = <char>kind_of(item.type)
@@ -93,7 +93,7 @@ cdef void dump(Call* c) noexcept nogil:
     bytes.bytes = w.bytes.data
     bytes.size = <uint32_t>w.bytes.size
     c.lost = c.lost or w.lost
-    say_bulk(c, bytes)
+    reply_bulk(c, bytes)
     w.bytes.release()
 
 
@@ -265,7 +265,7 @@ cdef bint take_options(Call* c, Options* o) noexcept nogil:
             if not take_integer(c, c.arguments[i], &ignored):
                 return False
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     return True
@@ -285,32 +285,32 @@ cdef void restore(Call* c) noexcept nogil:
     if not take_options(c, &o):
         return
     if not o.replaces and find_key(c, c.arguments[1]) != NULL:
-        say_error(c, b"BUSYKEY Target key name already exists.")
+        reply_error(c, b"BUSYKEY Target key name already exists.")
         return
     if not take_integer(c, c.arguments[2], &o.ttl_ms):
         return
     if o.ttl_ms < 0:
-        say_error(c, b"ERR Invalid TTL value, must be >= 0")
+        reply_error(c, b"ERR Invalid TTL value, must be >= 0")
         return
     if not is_readable(payload):
-        say_error(c, b"ERR DUMP payload version or checksum are wrong")
+        reply_error(c, b"ERR DUMP payload version or checksum are wrong")
         return
     payload.size -= FOOT_BYTES
     if not read_all(c, payload, False):
         if c.store.head.too_large:
             c.full = True
         else:
-            say_error(c, b"ERR Bad data format")
+            reply_error(c, b"ERR Bad data format")
         return
     if o.ttl_ms:
         o.ttl_ms = max(time_of_date(c, o.ttl_ms), <int64_t>1) if o.absolute else o.ttl_ms + c.now_ms
     if not changed(c, drop_key(&c.store.head, c.database, c.arguments[1])):
         return
     if o.ttl_ms and o.ttl_ms <= c.now_ms:
-        say_ok(c)
+        reply_ok(c)
     elif read_all(c, payload, True) and changed(
             c, set_end(&c.store.head, c.database, c.arguments[1], o.ttl_ms if o.ttl_ms else NEVER)):
-        say_ok(c)
+        reply_ok(c)
     else:
         c.full = True
 

@@ -3,7 +3,7 @@
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf
 
-from tenure._redis.call cimport changed, is_word, say_error, take_integer, time_of_date
+from tenure._redis.call cimport changed, is_word, reply_error, take_integer, time_of_date
 from tenure._redis.keyspace_events cimport announce
 from tenure._store.effects cimport drop_key, set_end
 from tenure._store.keyspace_events cimport NOTIFY_GENERIC
@@ -19,10 +19,10 @@ cdef ExpiryWord expiry_word(Key word) noexcept nogil:
     return EXPIRY_PXAT if is_word(word, b"pxat") else EXPIRY_NONE
 
 
-cdef void say_invalid_expire(Call* c) noexcept nogil:
+cdef void reply_invalid_expire(Call* c) noexcept nogil:
     cdef char text[128]
     snprintf(text, sizeof(text), b"ERR invalid expire time in '%s' command", c.command.name)
-    say_error(c, text)
+    reply_error(c, text)
 
 
 cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noexcept nogil:
@@ -30,13 +30,13 @@ cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noex
     if not take_integer(c, argument, &value):
         return False
     if value <= 0 or (value > INT64_MAX // 1000 and (word == EXPIRY_EX or word == EXPIRY_EXAT)):
-        say_invalid_expire(c)
+        reply_invalid_expire(c)
         return False
     if word == EXPIRY_EX or word == EXPIRY_EXAT:
         value *= 1000
     if word == EXPIRY_EX or word == EXPIRY_PX:
         if value > INT64_MAX - c.now_ms:
-            say_invalid_expire(c)
+            reply_invalid_expire(c)
             return False
         value += c.now_ms
     else:

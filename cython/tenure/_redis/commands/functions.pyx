@@ -12,11 +12,11 @@ from libc.string cimport memchr, memcmp, memcpy, memset
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_error
+from tenure._net.resp cimport emit_error
 from tenure._redis.call cimport (
-    FLAG_WHILE_PAUSED, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE,
-    GROUP_SCRIPTING, Call, changed, is_word, say_array, say_array_around, say_bulk, say_error, say_integer, say_map,
-    say_nil, say_ok, say_set, say_simple, say_text,
+    FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WHILE_PAUSED, FLAG_WRITE,
+    GROUP_SCRIPTING, Call, changed, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
+    reply_map, reply_nil, reply_ok, reply_set, reply_simple, reply_text,
 )
 from tenure._redis.encodings.rdb cimport (
     FOOT_BYTES, PAYLOAD_VERSION, Reading, Writing, checksum, payload_version, read_bytes, read_string, reading_begin,
@@ -28,7 +28,7 @@ from tenure._redis.scripting.lua_commands cimport flag_name, is_plain_name
 from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, give_interpreter
 from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
-from tenure._redis.table cimport declare, say_help
+from tenure._redis.table cimport declare, reply_help
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
 from tenure._store.elements cimport (
@@ -74,7 +74,7 @@ cdef inline bint same(Key a, Key b) noexcept nogil:
 cdef bint refuse_word(Call* c, const char* format, Key word) noexcept nogil:
     cdef char text[256]
     snprintf(text, sizeof(text), format, <int>min(word.size, <uint32_t>128), word.bytes)
-    say_error(c, text)
+    reply_error(c, text)
     return False
 
 
@@ -162,11 +162,11 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
     name.size = engine.size = 0
     engine.bytes = NULL
     if code.size < 2 or code.bytes[0] != c"#" or code.bytes[1] != c"!":
-        say_error(c, b"ERR Missing library metadata")
+        reply_error(c, b"ERR Missing library metadata")
         return False
     end = <const char*>memchr(code.bytes, c"\n", code.size)
     if end == NULL:
-        say_error(c, b"ERR Invalid library metadata")
+        reply_error(c, b"ERR Invalid library metadata")
         return False
     body[0] = <uint32_t>(end - code.bytes)
     at = code.bytes + 2
@@ -177,16 +177,16 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
         elif word.size < 5 or not is_word(key_of(word.bytes, 5), b"name="):
             return refuse_word(c, b"ERR Invalid metadata value given: %.*s", word)
         elif named:
-            say_error(c, b"ERR Invalid metadata value, name argument was given multiple times")
+            reply_error(c, b"ERR Invalid metadata value, name argument was given multiple times")
             return False
         else:
             name[0] = without_quotes(key_of(word.bytes + 5, word.size - 5))
             named = True
     if not named:
-        say_error(c, b"ERR Library name was not given")
+        reply_error(c, b"ERR Library name was not given")
         return False
     if not is_plain_name(name.bytes, name.size) or name.size > MOST_NAME:
-        say_error(c, BAD_NAME)
+        reply_error(c, BAD_NAME)
         return False
     if not is_word(engine, b"lua"):
         return refuse_word(c, b"ERR Engine '%.*s' not found", engine)
@@ -245,9 +245,9 @@ cdef int compile_library(Call* c, Interpreter* i, Key sha, Key code, uint32_t bo
     """Returns its slot in the interpreter; -1: the reply has the error."""
     cdef int script = add_script(i, sha, code, body, 0, True)
     if script < 0 and i.text.size:
-        c.lost = c.lost or not reply_error(c.reply, i.text.data, i.text.size)
+        c.lost = c.lost or not emit_error(c.reply, i.text.data, i.text.size)
     elif script < 0:
-        say_error(c, b"ERR no memory for a library")
+        reply_error(c, b"ERR no memory for a library")
     return script
 
 
@@ -270,7 +270,7 @@ cdef bint load_library(
     done = compile_library(c, i, key_of(sha, SHA_BYTES), code, body) >= 0
     i.functions = NULL
     if done and registered.size == 0:
-        say_error(c, b"ERR No functions registered")
+        reply_error(c, b"ERR No functions registered")
         done = False
     done = done and (not exists or drop_library(c, name[0])) and register(
         c, i, name[0], key_of(sha, SHA_BYTES), &registered) and put_library(c, name[0], key_of(sha, SHA_BYTES), code)
@@ -292,16 +292,16 @@ cdef void load(Call* c) noexcept nogil:
     if i == NULL:
         return
     if load_library(c, i, c.arguments[c.count - 1], replace, b"ERR Library '%.*s' already exists", &name):
-        say_bulk(c, name)
+        reply_bulk(c, name)
     give_interpreter(i)
 
 
 cdef void delete(Call* c) noexcept nogil:
     cdef Element element
     if not find_in(c, LIBRARIES, c.arguments[2], &element):
-        say_error(c, b"ERR Library not found")
+        reply_error(c, b"ERR Library not found")
     elif drop_library(c, c.arguments[2]):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef bint drop_all(Call* c) noexcept nogil:
@@ -314,33 +314,33 @@ cdef void flush(Call* c) noexcept nogil:
         refuse_word(
             c, b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.", c.arguments[1])
     elif c.count == 3 and not is_word(c.arguments[2], b"sync") and not is_word(c.arguments[2], b"async"):
-        say_error(c, b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+        reply_error(c, b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
     elif drop_all(c):
-        say_ok(c)
+        reply_ok(c)
 
 
 # ------------------------------------------------------------------------------------------------------------- telling
 
-cdef void say_function(Call* c, const Function* f) noexcept nogil:
+cdef void reply_function(Call* c, const Function* f) noexcept nogil:
     cdef uint32_t i, count = 0
-    say_map(c, 3)
-    say_text(c, b"name")
-    say_bulk(c, f.name)
-    say_text(c, b"description")
+    reply_map(c, 3)
+    reply_text(c, b"name")
+    reply_bulk(c, f.name)
+    reply_text(c, b"description")
     if f.flags & HAS_DESCRIPTION:
-        say_bulk(c, f.description)
+        reply_bulk(c, f.description)
     else:
-        say_nil(c)
-    say_text(c, b"flags")
+        reply_nil(c)
+    reply_text(c, b"flags")
     for i in range(5):
         count += (f.flags >> i) & 1
-    say_set(c, count)
+    reply_set(c, count)
     for i in range(5):
         if f.flags & (1 << i):
-            say_simple(c, flag_name(1 << i))
+            reply_simple(c, flag_name(1 << i))
 
 
-cdef void say_functions(Call* c, Key library) noexcept nogil:
+cdef void reply_functions(Call* c, Key library) noexcept nogil:
     cdef size_t begin = c.reply.size
     cdef uint64_t count = 0
     cdef Element element
@@ -350,10 +350,10 @@ cdef void say_functions(Call* c, Key library) noexcept nogil:
     while walk_element(&walk, &element):
         f = function_of(&element)
         if same(f.library, library):
-            say_function(c, &f)
+            reply_function(c, &f)
             count += 1
         walk_next(&walk)
-    say_array_around(c, begin, count)
+    reply_array_around(c, begin, count)
 
 
 cdef void list_(Call* c) noexcept nogil:
@@ -369,7 +369,7 @@ cdef void list_(Call* c) noexcept nogil:
             with_code = True
         elif not chosen and is_word(c.arguments[i], b"libraryname"):
             if i + 1 == c.count:
-                say_error(c, b"ERR library name argument was not given")
+                reply_error(c, b"ERR library name argument was not given")
                 return
             i += 1
             pattern = c.arguments[i]
@@ -379,57 +379,57 @@ cdef void list_(Call* c) noexcept nogil:
             return
         i += 1
     if pattern_refusal(pattern) != NULL:
-        say_error(c, pattern_refusal(pattern))
+        reply_error(c, pattern_refusal(pattern))
         return
     walk_over(c, LIBRARIES, &walk)
     while walk_element(&walk, &element):
         if not chosen or pattern_fits(pattern, element.key):
-            say_map(c, 4 if with_code else 3)
-            say_text(c, b"library_name")
-            say_bulk(c, element.key)
-            say_text(c, b"engine")
-            say_text(c, b"LUA")
-            say_text(c, b"functions")
-            say_functions(c, element.key)
+            reply_map(c, 4 if with_code else 3)
+            reply_text(c, b"library_name")
+            reply_bulk(c, element.key)
+            reply_text(c, b"engine")
+            reply_text(c, b"LUA")
+            reply_text(c, b"functions")
+            reply_functions(c, element.key)
             if with_code:
-                say_text(c, b"library_code")
-                say_bulk(c, code_of(&element))
+                reply_text(c, b"library_code")
+                reply_bulk(c, code_of(&element))
             count += 1
         walk_next(&walk)
-    say_array_around(c, begin, count)
+    reply_array_around(c, begin, count)
 
 
-cdef void say_running(Call* c) noexcept nogil:
+cdef void reply_running(Call* c) noexcept nogil:
     cdef Interpreter* i
     cdef uint32_t k
     if c.paused_call == NULL:
-        say_nil(c)
+        reply_nil(c)
         return
     i = <Interpreter*>c.paused_call.paused
-    say_map(c, 3)
-    say_text(c, b"name")
-    say_bulk(c, key_of(i.name.data, i.name.size))
-    say_text(c, b"command")
-    say_array(c, c.paused_call.count)
+    reply_map(c, 3)
+    reply_text(c, b"name")
+    reply_bulk(c, key_of(i.name.data, i.name.size))
+    reply_text(c, b"command")
+    reply_array(c, c.paused_call.count)
     for k in range(c.paused_call.count):
-        say_bulk(c, c.paused_call.arguments[k])
-    say_text(c, b"duration_ms")
-    say_integer(c, (clock_monotonic_ns() - i.began_ns) // 1000000)
+        reply_bulk(c, c.paused_call.arguments[k])
+    reply_text(c, b"duration_ms")
+    reply_integer(c, (clock_monotonic_ns() - i.began_ns) // 1000000)
 
 
 cdef void stats(Call* c) noexcept nogil:
     """Only the leader can answer this."""
-    say_map(c, 2)
-    say_text(c, b"running_script")
-    say_running(c)
-    say_text(c, b"engines")
-    say_map(c, 1)
-    say_text(c, b"LUA")
-    say_map(c, 2)
-    say_text(c, b"libraries_count")
-    say_integer(c, <int64_t>count_of(c, LIBRARIES))
-    say_text(c, b"functions_count")
-    say_integer(c, <int64_t>count_of(c, FUNCTIONS))
+    reply_map(c, 2)
+    reply_text(c, b"running_script")
+    reply_running(c)
+    reply_text(c, b"engines")
+    reply_map(c, 1)
+    reply_text(c, b"LUA")
+    reply_map(c, 2)
+    reply_text(c, b"libraries_count")
+    reply_integer(c, <int64_t>count_of(c, LIBRARIES))
+    reply_text(c, b"functions_count")
+    reply_integer(c, <int64_t>count_of(c, FUNCTIONS))
 
 
 cdef void kill(Call* c) noexcept nogil:
@@ -437,7 +437,7 @@ cdef void kill(Call* c) noexcept nogil:
 
 
 cdef void help_(Call* c) noexcept nogil:
-    say_help(c)
+    reply_help(c)
 
 
 # --------------------------------------------------------------------------------------------------------------- dumps
@@ -464,7 +464,7 @@ cdef void dump(Call* c) noexcept nogil:
     if w.lost:
         c.lost = True
     else:
-        say_bulk(c, key_of(w.bytes.data, w.bytes.size))
+        reply_bulk(c, key_of(w.bytes.data, w.bytes.size))
     w.bytes.release()
 
 
@@ -474,11 +474,11 @@ cdef bint restore_all(Call* c, Interpreter* i, Reading* r, bint replace) noexcep
     while r.at < r.end:
         sign = read_bytes(r, 1)
         if sign == NULL or sign[0] != LIBRARY_SIGN:
-            say_error(c, b"ERR given type is not a function")
+            reply_error(c, b"ERR given type is not a function")
             return False
         code = read_string(r)
         if r.bad:
-            say_error(c, b"ERR Failed loading library data")
+            reply_error(c, b"ERR Failed loading library data")
             return False
         if not load_library(c, i, code, replace, b"ERR Library %.*s already exists", &name):
             return False
@@ -497,10 +497,10 @@ cdef void restore(Call* c) noexcept nogil:
     replace = c.count == 4 and is_word(c.arguments[3], b"replace")
     flushes = c.count == 4 and is_word(c.arguments[3], b"flush")
     if c.count == 4 and not replace and not flushes and not is_word(c.arguments[3], b"append"):
-        say_error(c, b"ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
+        reply_error(c, b"ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
         return
     if payload_version(payload) < 0:
-        say_error(c, b"ERR DUMP payload version or checksum are wrong")
+        reply_error(c, b"ERR DUMP payload version or checksum are wrong")
         return
     i = interpreter_for(c)
     if i == NULL:
@@ -508,7 +508,7 @@ cdef void restore(Call* c) noexcept nogil:
     payload.size -= FOOT_BYTES
     reading_begin(&r, payload)
     if (not flushes or drop_all(c)) and restore_all(c, i, &r, replace):
-        say_ok(c)
+        reply_ok(c)
     else:
         c.undone = True
     reading_release(&r)
@@ -525,7 +525,7 @@ cdef int library_of(Call* c, Interpreter* i, const Function* f) noexcept nogil:
     if script >= 0:
         return script
     if not find_in(c, LIBRARIES, f.library, &library):
-        say_error(c, b"ERR Function not found")
+        reply_error(c, b"ERR Function not found")
         return -1
     code = code_of(&library)
     return compile_library(c, i, f.sha, code, <uint32_t>(<const char*>memchr(code.bytes, c"\n", code.size) - code.bytes))
@@ -539,7 +539,7 @@ cdef void call_function(Call* c, bint read_only) noexcept nogil:
     cdef Function f
     cdef int script
     if c.arguments[1].size > MOST_NAME or not find_in(c, FUNCTIONS, lower(c.arguments[1], text), &element):
-        say_error(c, b"ERR Function not found")
+        reply_error(c, b"ERR Function not found")
         return
     if not take_keys_count(c, b"ERR Bad number of keys provided", &keys_count):
         return

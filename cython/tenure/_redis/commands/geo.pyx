@@ -7,8 +7,8 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, is_word, parse_float,
-    read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_number, say_syntax, take_float,
-    take_integer,
+    read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_number, reply_syntax,
+    take_float, take_integer,
 )
 from tenure._redis.commands.sorted_sets cimport Adding, add_all
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, spell_long
@@ -31,7 +31,7 @@ cdef bint take_place(Call* c, uint32_t i, Place* place) noexcept nogil:
     if is_on_the_map(place[0]):
         return True
     snprintf(text, sizeof(text), b"ERR invalid longitude,latitude pair %f,%f", place.longitude, place.latitude)
-    say_error(c, text)
+    reply_error(c, text)
     return False
 
 
@@ -45,7 +45,7 @@ cdef bint take_unit(Call* c, Key word, double* metres) noexcept nogil:
     elif is_word(word, b"mi"):
         metres[0] = 1609.34
     else:
-        say_error(c, b"ERR unsupported unit provided. please use M, KM, FT, MI")
+        reply_error(c, b"ERR unsupported unit provided. please use M, KM, FT, MI")
         return False
     return True
 
@@ -84,7 +84,7 @@ cdef void geoadd(Call* c) noexcept nogil:
             break
         i += 1
     if i == c.count or (c.count - i) % 3 or (how.nx and how.xx):
-        say_syntax(c)
+        reply_syntax(c)
         return
     while i < c.count:
         if not take_place(c, i, &place):
@@ -100,26 +100,26 @@ cdef void geoadd(Call* c) noexcept nogil:
     members.release()
 
 
-cdef void say_coordinate(Call* c, double degrees) noexcept nogil:
+cdef void reply_coordinate(Call* c, double degrees) noexcept nogil:
     cdef char text[FLOAT_BYTES]
     cdef Key spelled
     spelled.bytes = text
     spelled.size = <uint32_t>spell_long(degrees, text)
-    say_number(c, spelled)
+    reply_number(c, spelled)
 
 
-cdef void say_place(Call* c, Place place) noexcept nogil:
-    say_array(c, 2)
-    say_coordinate(c, place.longitude)
-    say_coordinate(c, place.latitude)
+cdef void reply_place(Call* c, Place place) noexcept nogil:
+    reply_array(c, 2)
+    reply_coordinate(c, place.longitude)
+    reply_coordinate(c, place.latitude)
 
 
-cdef void say_distance(Call* c, double distance) noexcept nogil:
+cdef void reply_distance(Call* c, double distance) noexcept nogil:
     cdef char text[64]
     cdef Key spelled
     spelled.bytes = text
     spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%.4f", distance)
-    say_bulk(c, spelled)
+    reply_bulk(c, spelled)
 
 
 cdef void geopos(Call* c) noexcept nogil:
@@ -129,12 +129,12 @@ cdef void geopos(Call* c) noexcept nogil:
     cdef uint32_t i
     if refused:
         return
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
         if find_place(c, item, c.arguments[i], &place):
-            say_place(c, place)
+            reply_place(c, place)
         else:
-            say_nil_array(c)
+            reply_nil_array(c)
 
 
 cdef void geohash(Call* c) noexcept nogil:
@@ -148,13 +148,13 @@ cdef void geohash(Call* c) noexcept nogil:
         return
     text.bytes = letters
     text.size = sizeof(letters)
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
         if find_place(c, item, c.arguments[i], &place):
             place_geohash(place, letters)
-            say_bulk(c, text)
+            reply_bulk(c, text)
         else:
-            say_nil(c)
+            reply_nil(c)
 
 
 cdef void geodist(Call* c) noexcept nogil:
@@ -165,15 +165,15 @@ cdef void geodist(Call* c) noexcept nogil:
     if c.count == 5 and not take_unit(c, c.arguments[4], &metres):
         return
     if c.count > 5:
-        say_syntax(c)
+        reply_syntax(c)
         return
     item = places_of(c, c.arguments[1], &refused)
     if refused:
         return
     if find_place(c, item, c.arguments[2], &a) and find_place(c, item, c.arguments[3], &b):
-        say_distance(c, distance_between(a, b) / metres)
+        reply_distance(c, distance_between(a, b) / metres)
     else:
-        say_nil(c)
+        reply_nil(c)
 
 
 # ------------------------------------------------------------------------------------------------------------ searches
@@ -207,7 +207,7 @@ cdef struct Search:
 cdef bint take_length(Call* c, Key argument, const char* otherwise, double* length) noexcept nogil:
     if parse_float(argument, length):
         return True
-    say_error(c, otherwise)
+    reply_error(c, otherwise)
     return False
 
 
@@ -215,7 +215,7 @@ cdef bint take_radius(Call* c, uint32_t i, Search* s) noexcept nogil:
     if not take_length(c, c.arguments[i], b"ERR need numeric radius", &s.radius):
         return False
     if s.radius < 0:
-        say_error(c, b"ERR radius cannot be negative")
+        reply_error(c, b"ERR radius cannot be negative")
         return False
     if not take_unit(c, c.arguments[i + 1], &s.metres):
         return False
@@ -231,7 +231,7 @@ cdef bint take_box(Call* c, uint32_t i, Search* s) noexcept nogil:
     ):
         return False
     if s.width < 0 or s.height < 0:
-        say_error(c, b"ERR height or width cannot be negative")
+        reply_error(c, b"ERR height or width cannot be negative")
         return False
     if not take_unit(c, c.arguments[i + 2], &s.metres):
         return False
@@ -246,7 +246,7 @@ cdef bint take_member(Call* c, Key member, Search* s) noexcept nogil:
     s.placed = s.from_member = True
     if s.item == NULL or find_place(c, s.item, member, &s.middle):
         return True
-    say_error(c, b"ERR could not decode requested zset member")
+    reply_error(c, b"ERR could not decode requested zset member")
     return False
 
 
@@ -280,7 +280,7 @@ cdef bint take_option(Call* c, uint32_t* i, Asked asked, Search* s) noexcept nog
         if not take_integer(c, c.arguments[at + 1], &s.limit):
             return False
         if s.limit <= 0:
-            say_error(c, b"ERR COUNT must be > 0")
+            reply_error(c, b"ERR COUNT must be > 0")
             return False
         return True
     if not searches and c.command.flags & FLAG_WRITE and left and (is_word(word, b"store") or is_word(word, b"storedist")):
@@ -305,7 +305,7 @@ cdef bint take_option(Call* c, uint32_t* i, Asked asked, Search* s) noexcept nog
     if searches and is_word(word, b"bybox") and left >= 3 and (not s.shaped or boxed):
         i[0] += 4
         return take_box(c, at + 1, s)
-    say_syntax(c)
+    reply_syntax(c)
     return False
 
 
@@ -327,7 +327,7 @@ cdef bint search_fits(Call* c, Asked asked, const Search* s) noexcept nogil:
         snprintf(text, sizeof(text), b"ERR the ANY argument requires COUNT argument")
     else:
         return True
-    say_error(c, text)
+    reply_error(c, text)
     return False
 
 
@@ -432,22 +432,22 @@ cdef bint find_all(Call* c, const Search* s, Vec[Found]* found) noexcept nogil:
     return True
 
 
-cdef void say_found(Call* c, const Search* s, const Vec[Found]* found) noexcept nogil:
+cdef void reply_found(Call* c, const Search* s, const Vec[Found]* found) noexcept nogil:
     cdef uint32_t more = s.distances + s.places + s.scores
     cdef Found* one
     cdef uint64_t i
-    say_array(c, found.size)
+    reply_array(c, found.size)
     for i in range(found.size):
         one = &found.data[i]
         if more:
-            say_array(c, 1 + more)
-        say_bulk(c, one.member)
+            reply_array(c, 1 + more)
+        reply_bulk(c, one.member)
         if s.distances:
-            say_distance(c, one.distance / s.metres)
+            reply_distance(c, one.distance / s.metres)
         if s.scores:
-            say_integer(c, <int64_t>one.score)
+            reply_integer(c, <int64_t>one.score)
         if s.places:
-            say_place(c, one.place)
+            reply_place(c, one.place)
 
 
 cdef void store_found(Call* c, const Search* s, const Vec[Found]* found) noexcept nogil:
@@ -477,7 +477,7 @@ cdef void run(Call* c, Asked asked) noexcept nogil:
     elif s.target.bytes != NULL:
         store_found(c, &s, &found)
     else:
-        say_found(c, &s, &found)
+        reply_found(c, &s, &found)
     found.release()
 
 

@@ -4,9 +4,10 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, find_typed, parse_integer,
-    say_array, say_bulk, say_error, say_integer, say_map, say_nil, say_ok, say_wrong_arity, spell_integer, take_integer,
+    reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity, spell_integer,
+    take_integer,
 )
-from tenure._redis.commands.collections cimport remove_elements, say_elements_count, say_random_elements
+from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport put_element
@@ -27,9 +28,9 @@ cdef void hget(Call* c) noexcept nogil:
     if refused:
         return
     if item != NULL and element_find(c.base, item, c.arguments[2], &element):
-        say_bulk(c, element.value)
+        reply_bulk(c, element.value)
     else:
-        say_nil(c)
+        reply_nil(c)
 
 
 cdef void hmget(Call* c) noexcept nogil:
@@ -39,12 +40,12 @@ cdef void hmget(Call* c) noexcept nogil:
     cdef uint32_t i
     if refused:
         return
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
         if item != NULL and element_find(c.base, item, c.arguments[i], &element):
-            say_bulk(c, element.value)
+            reply_bulk(c, element.value)
         else:
-            say_nil(c)
+            reply_nil(c)
 
 
 cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
@@ -54,7 +55,7 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
     cdef Item* item
     cdef uint32_t i
     if c.count % 2:
-        say_wrong_arity(c)
+        reply_wrong_arity(c)
         return False
     item = hash_of(c, &refused)
     added[0] = 0
@@ -72,13 +73,13 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
 cdef void hset(Call* c) noexcept nogil:
     cdef int64_t added
     if put_fields(c, &added):
-        say_integer(c, added)
+        reply_integer(c, added)
 
 
 cdef void hmset(Call* c) noexcept nogil:
     cdef int64_t added
     if put_fields(c, &added):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void hsetnx(Call* c) noexcept nogil:
@@ -88,9 +89,9 @@ cdef void hsetnx(Call* c) noexcept nogil:
     if refused:
         return
     if item != NULL and element_find(c.base, item, c.arguments[2], &element):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], c.arguments[3])):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void hdel(Call* c) noexcept nogil:
@@ -102,11 +103,11 @@ cdef void hexists(Call* c) noexcept nogil:
     cdef Element element
     cdef Item* item = hash_of(c, &refused)
     if not refused:
-        say_integer(c, item != NULL and element_find(c.base, item, c.arguments[2], &element))
+        reply_integer(c, item != NULL and element_find(c.base, item, c.arguments[2], &element))
 
 
 cdef void hlen(Call* c) noexcept nogil:
-    say_elements_count(c, TYPE_HASH)
+    reply_elements_count(c, TYPE_HASH)
 
 
 cdef void hstrlen(Call* c) noexcept nogil:
@@ -114,10 +115,10 @@ cdef void hstrlen(Call* c) noexcept nogil:
     cdef Element element
     cdef Item* item = hash_of(c, &refused)
     if not refused:
-        say_integer(c, element.value.size if item != NULL and element_find(c.base, item, c.arguments[2], &element) else 0)
+        reply_integer(c, element.value.size if item != NULL and element_find(c.base, item, c.arguments[2], &element) else 0)
 
 
-cdef void say_all(Call* c, bint keys, bint values) noexcept nogil:
+cdef void reply_all(Call* c, bint keys, bint values) noexcept nogil:
     cdef bint refused
     cdef Element element
     cdef Walk w
@@ -127,30 +128,30 @@ cdef void say_all(Call* c, bint keys, bint values) noexcept nogil:
         return
     count = elements_count(c.base, item) if item != NULL else 0
     if keys and values:
-        say_map(c, count)
+        reply_map(c, count)
     else:
-        say_array(c, count)
+        reply_array(c, count)
     if item == NULL:
         return
     walk_first(&w, c.base, item)
     while walk_element(&w, &element):
         if keys:
-            say_bulk(c, element.key)
+            reply_bulk(c, element.key)
         if values:
-            say_bulk(c, element.value)
+            reply_bulk(c, element.value)
         walk_next(&w)
 
 
 cdef void hgetall(Call* c) noexcept nogil:
-    say_all(c, True, True)
+    reply_all(c, True, True)
 
 
 cdef void hkeys(Call* c) noexcept nogil:
-    say_all(c, True, False)
+    reply_all(c, True, False)
 
 
 cdef void hvals(Call* c) noexcept nogil:
-    say_all(c, False, True)
+    reply_all(c, False, True)
 
 
 cdef void hincrby(Call* c) noexcept nogil:
@@ -166,16 +167,16 @@ cdef void hincrby(Call* c) noexcept nogil:
     if refused:
         return
     if item != NULL and element_find(c.base, item, c.arguments[2], &element) and not parse_integer(element.value, &value):
-        say_error(c, b"ERR hash value is not an integer")
+        reply_error(c, b"ERR hash value is not an integer")
         return
     if (by < 0 and value < INT64_MIN - by) or (by > 0 and value > INT64_MAX - by):
-        say_error(c, b"ERR increment or decrement would overflow")
+        reply_error(c, b"ERR increment or decrement would overflow")
         return
     value += by
     spelled.bytes = text
     spelled.size = spell_integer(value, text)
     if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], spelled)):
-        say_integer(c, value)
+        reply_integer(c, value)
 
 
 cdef void hincrbyfloat(Call* c) noexcept nogil:
@@ -186,7 +187,7 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
     cdef Key spelled
     cdef int size = add_floats(NULL, 0, c.arguments[3].bytes, c.arguments[3].size, text)
     if size <= 0:
-        say_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR value is NaN or Infinity")
+        reply_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR value is NaN or Infinity")
         return
     item = hash_of(c, &refused)
     if refused:
@@ -195,16 +196,16 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
         size = 0 if element.value.size == 0 else add_floats(
             element.value.bytes, element.value.size, c.arguments[3].bytes, c.arguments[3].size, text)
         if size <= 0:
-            say_error(c, b"ERR hash value is not a float" if size == 0 else b"ERR increment would produce NaN or Infinity")
+            reply_error(c, b"ERR hash value is not a float" if size == 0 else b"ERR increment would produce NaN or Infinity")
             return
     spelled.bytes = text
     spelled.size = <uint32_t>size
     if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], spelled)):
-        say_bulk(c, spelled)
+        reply_bulk(c, spelled)
 
 
 cdef void hrandfield(Call* c) noexcept nogil:
-    say_random_elements(c, TYPE_HASH, b"withvalues")
+    reply_random_elements(c, TYPE_HASH, b"withvalues")
 
 
 declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Deletes fields.")

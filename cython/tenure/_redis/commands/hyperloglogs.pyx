@@ -6,7 +6,7 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, find_typed, read_typed,
-    say_error, say_integer, say_ok, string_of,
+    reply_error, reply_integer, reply_ok, string_of,
 )
 from tenure._redis.encodings.hyperloglog cimport (
     REGISTERS, SKETCH_HEAD, has_count, is_dense, is_sketch, register_of, hyperloglog_estimate, hyperloglog_group,
@@ -30,10 +30,10 @@ cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item**
     if item[0] == NULL:
         return True
     if not is_sketch(string_of(c, item[0])):
-        say_error(c, b"WRONGTYPE Key is not a valid HyperLogLog string value.")
+        reply_error(c, b"WRONGTYPE Key is not a valid HyperLogLog string value.")
         return False
     if not hyperloglog_merge(registers, string_of(c, item[0])):
-        say_error(c, b"INVALIDOBJ Corrupted HLL object detected")
+        reply_error(c, b"INVALIDOBJ Corrupted HLL object detected")
         return False
     return True
 
@@ -88,7 +88,7 @@ cdef void pfadd(Call* c) noexcept nogil:
                 places[raised] = place
             raised += 1
     if item != NULL and raised == 0:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     value = string_of(c, item)
     if item != NULL and is_dense(value) and not has_count(value) and raised <= FEW:
@@ -96,7 +96,7 @@ cdef void pfadd(Call* c) noexcept nogil:
     else:
         done = put_registers(c, item, registers)
     if done:
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void pfcount(Call* c) noexcept nogil:
@@ -107,7 +107,7 @@ cdef void pfcount(Call* c) noexcept nogil:
     for i in range(1, c.count):
         if not merge_key(c, c.arguments[i], True, registers, &item):
             return
-    say_integer(c, <int64_t>hyperloglog_estimate(registers))
+    reply_integer(c, <int64_t>hyperloglog_estimate(registers))
 
 
 cdef void pfmerge(Call* c) noexcept nogil:
@@ -122,7 +122,7 @@ cdef void pfmerge(Call* c) noexcept nogil:
         if not merge_key(c, c.arguments[i], True, registers, &item):
             return
     if put_registers(c, target, registers):
-        say_ok(c)
+        reply_ok(c)
 
 
 declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HYPERLOGLOG, b"2.8.9",

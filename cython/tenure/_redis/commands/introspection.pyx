@@ -6,10 +6,10 @@ OBJECT ENCODING names the encoding that Redis would choose with its defaults, si
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_READ, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, is_word, parse_integer, peek_key, say_array,
-    say_bulk, say_error, say_integer, say_nil, say_syntax, say_text, spell_integer, take_integer,
+    FLAG_FAST, FLAG_READ, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, is_word, parse_integer, peek_key, reply_array,
+    reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text, spell_integer, take_integer,
 )
-from tenure._redis.table cimport declare, say_help
+from tenure._redis.table cimport declare, reply_help
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, elements_count, is_packed, value_bytes,
     walk_element, walk_first, walk_next,
@@ -75,29 +75,29 @@ cdef const char* encoding_of(Call* c, const Item* item) noexcept nogil:
 cdef void encoding(Call* c) noexcept nogil:
     cdef Item* item = peek_key(c, c.arguments[2])
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_text(c, encoding_of(c, item))
+        reply_text(c, encoding_of(c, item))
 
 
 cdef void refcount(Call* c) noexcept nogil:
     """As far as clients can tell, values are never shared."""
     if peek_key(c, c.arguments[2]) == NULL:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void untracked(Call* c) noexcept nogil:
     """IDLETIME and FREQ: nothing is evicted here, and a read leaves no trace."""
     if peek_key(c, c.arguments[2]) == NULL:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_error(c, b"ERR How often and when keys are read is not tracked")
+        reply_error(c, b"ERR How often and when keys are read is not tracked")
 
 
 cdef void help_(Call* c) noexcept nogil:
-    say_help(c)
+    reply_help(c)
 
 
 declare(b"object", NULL, -2, 0, 0, 0, 0, GROUP_GENERIC, b"2.2.3", b"Inspects how a value is stored.")
@@ -114,18 +114,18 @@ cdef enum:
     USUAL_SAMPLES = 5
 
 
-cdef void say_digits(Call* c, int64_t number) noexcept nogil:
+cdef void reply_digits(Call* c, int64_t number) noexcept nogil:
     cdef char digits[32]
     cdef Key spelled
     spelled.bytes = digits
     spelled.size = spell_integer(number, digits)
-    say_bulk(c, spelled)
+    reply_bulk(c, spelled)
 
 
 cdef void time(Call* c) noexcept nogil:
-    say_array(c, 2)
-    say_digits(c, date_of_time(c, c.now_ms) // 1000)
-    say_digits(c, date_of_time(c, c.now_ms) % 1000 * 1000)
+    reply_array(c, 2)
+    reply_digits(c, date_of_time(c, c.now_ms) // 1000)
+    reply_digits(c, date_of_time(c, c.now_ms) % 1000 * 1000)
 
 
 cdef uint64_t bytes_of_elements(Call* c, const Item* item, int64_t samples) noexcept nogil:
@@ -147,23 +147,23 @@ cdef void usage(Call* c) noexcept nogil:
     cdef const Item* item
     cdef uint64_t bytes
     if c.count != 3 and (c.count != 5 or not is_word(c.arguments[3], b"samples")):
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count == 5 and not take_integer(c, c.arguments[4], &samples):
         return
     if samples < 0:
-        say_syntax(c)
+        reply_syntax(c)
         return
     item = peek_key(c, c.arguments[2])
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
         return
     bytes = item_bytes(item) + PLACE_BYTES
     if item.form == FORM_BLOB:
         bytes += blob_of_item(c.base, item).size
     elif item.type != TYPE_STRING and not is_packed(item):
         bytes += bytes_of_elements(c, item, samples)
-    say_integer(c, <int64_t>bytes)
+    reply_integer(c, <int64_t>bytes)
 
 
 declare(b"memory|usage", usage, -3, FLAG_READ, 2, 2, 1, GROUP_SERVER, b"4.0.0", b"Estimates a key's memory usage.")

@@ -4,10 +4,10 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
 from tenure._redis.call cimport (
     FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call, changed,
-    date_of_time, find_key, is_word, read_key, say_error, say_integer, say_ok, say_simple, say_syntax, take_integer,
-    time_of_date, type_name,
+    date_of_time, find_key, is_word, read_key, reply_error, reply_integer, reply_ok, reply_simple, reply_syntax,
+    take_integer, time_of_date, type_name,
 )
-from tenure._redis.commands.expiry cimport expire_at, say_invalid_expire
+from tenure._redis.commands.expiry cimport expire_at, reply_invalid_expire
 from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport ALL_DATABASES
@@ -19,7 +19,7 @@ from tenure._store.tree cimport tree_count
 
 cdef void type_(Call* c) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
-    say_simple(c, type_name(item.type if item != NULL else 0))
+    reply_simple(c, type_name(item.type if item != NULL else 0))
 
 
 cdef void exists(Call* c) noexcept nogil:
@@ -28,7 +28,7 @@ cdef void exists(Call* c) noexcept nogil:
     cdef uint32_t i
     for i in range(1, c.count):
         found += find_key(c, c.arguments[i]) != NULL
-    say_integer(c, found)
+    reply_integer(c, found)
 
 
 cdef void del_(Call* c) noexcept nogil:
@@ -39,11 +39,11 @@ cdef void del_(Call* c) noexcept nogil:
             if not changed(c, drop_key(&c.store.head, c.database, c.arguments[i])):
                 return
             gone += 1
-    say_integer(c, gone)
+    reply_integer(c, gone)
 
 
 cdef void dbsize(Call* c) noexcept nogil:
-    say_integer(c, <int64_t>tree_count(c.base, c.root.databases[c.database].keys))
+    reply_integer(c, <int64_t>tree_count(c.base, c.root.databases[c.database].keys))
 
 
 # --------------------------------------------------------------------------------------------------------------- ends
@@ -63,13 +63,13 @@ cdef bint take_conditions(Call* c, bint* nx, bint* xx, bint* gt, bint* lt) noexc
         elif is_word(word, b"lt"):
             lt[0] = True
         else:
-            say_unsupported_option(c, word)
+            reply_unsupported_option(c, word)
             return False
     if nx[0] and (xx[0] or gt[0] or lt[0]):
-        say_error(c, b"ERR NX and XX, GT or LT options at the same time are not compatible")
+        reply_error(c, b"ERR NX and XX, GT or LT options at the same time are not compatible")
         return False
     if gt[0] and lt[0]:
-        say_error(c, b"ERR GT and LT options at the same time are not compatible")
+        reply_error(c, b"ERR GT and LT options at the same time are not compatible")
         return False
     return True
 
@@ -78,10 +78,10 @@ cdef extern from "<cstdio>" namespace "std" nogil:
     int snprintf(char* into, size_t room, const char* format, ...) noexcept
 
 
-cdef void say_unsupported_option(Call* c, Key word) noexcept nogil:
+cdef void reply_unsupported_option(Call* c, Key word) noexcept nogil:
     cdef char text[256]
     snprintf(text, sizeof(text), b"ERR Unsupported option %.*s", <int>min(word.size, <uint32_t>200), word.bytes)
-    say_error(c, text)
+    reply_error(c, text)
 
 
 cdef void expire_by(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
@@ -91,16 +91,16 @@ cdef void expire_by(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
     if not take_conditions(c, &nx, &xx, &gt, &lt) or not take_integer(c, c.arguments[2], &at):
         return
     if unit_ms != 1 and not -(INT64_MAX // 1000) <= at <= INT64_MAX // 1000:
-        say_invalid_expire(c)
+        reply_invalid_expire(c)
         return
     at *= unit_ms
     if relative and at > INT64_MAX - c.now_ms:
-        say_invalid_expire(c)
+        reply_invalid_expire(c)
         return
     at = at + c.now_ms if relative else time_of_date(c, at)
     item = find_key(c, c.arguments[1])
     if item == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     now_end = end_of(item)
     new_end = at
@@ -108,9 +108,9 @@ cdef void expire_by(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
         (nx and now_end != NEVER) or (xx and now_end == NEVER) or (gt and (now_end == NEVER or new_end <= now_end))
         or (lt and now_end != NEVER and new_end >= now_end)
     ):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif expire_at(c, c.arguments[1], at):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void expire(Call* c) noexcept nogil:
@@ -132,42 +132,42 @@ cdef void pexpireat(Call* c) noexcept nogil:
 cdef void persist(Call* c) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
     if item == NULL or end_of(item) == NEVER:
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif changed(c, set_end(&c.store.head, c.database, c.arguments[1], NEVER)):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
-cdef void say_ttl(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
+cdef void reply_ttl(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
     cdef int64_t end
     if item == NULL:
-        say_integer(c, -2)
+        reply_integer(c, -2)
         return
     end = end_of(item)
     if end == NEVER:
-        say_integer(c, -1)
+        reply_integer(c, -1)
         return
     if relative:
         end = max(end - c.now_ms, <int64_t>0)
-        say_integer(c, (end + 500) // 1000 if unit_ms != 1 else end)
+        reply_integer(c, (end + 500) // 1000 if unit_ms != 1 else end)
     else:
-        say_integer(c, date_of_time(c, end) // unit_ms)
+        reply_integer(c, date_of_time(c, end) // unit_ms)
 
 
 cdef void ttl(Call* c) noexcept nogil:
-    say_ttl(c, 1000, True)
+    reply_ttl(c, 1000, True)
 
 
 cdef void pttl(Call* c) noexcept nogil:
-    say_ttl(c, 1, True)
+    reply_ttl(c, 1, True)
 
 
 cdef void expiretime(Call* c) noexcept nogil:
-    say_ttl(c, 1000, False)
+    reply_ttl(c, 1000, False)
 
 
 cdef void pexpiretime(Call* c) noexcept nogil:
-    say_ttl(c, 1, False)
+    reply_ttl(c, 1, False)
 
 
 # --------------------------------------------------------------------------------------------------- names, databases
@@ -195,7 +195,7 @@ cdef bint rename_to(Call* c, bint only_new, bint* there) noexcept nogil:
     """False: the reply is an error, or there is no room."""
     there[0] = False
     if find_key(c, c.arguments[1]) == NULL:
-        say_error(c, b"ERR no such key")
+        reply_error(c, b"ERR no such key")
         return False
     if same_key(c.arguments[1], c.arguments[2]):
         there[0] = True
@@ -209,13 +209,13 @@ cdef bint rename_to(Call* c, bint only_new, bint* there) noexcept nogil:
 cdef void rename(Call* c) noexcept nogil:
     cdef bint there
     if rename_to(c, False, &there):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void renamenx(Call* c) noexcept nogil:
     cdef bint there
     if rename_to(c, True, &there):
-        say_integer(c, not there)
+        reply_integer(c, not there)
 
 
 cdef bint take_database(Call* c, Key argument, uint32_t* database) noexcept nogil:
@@ -223,7 +223,7 @@ cdef bint take_database(Call* c, Key argument, uint32_t* database) noexcept nogi
     if not take_integer(c, argument, &value):
         return False
     if not 0 <= value < OWN_DATABASE:
-        say_error(c, b"ERR DB index is out of range")
+        reply_error(c, b"ERR DB index is out of range")
         return False
     database[0] = <uint32_t>value
     return True
@@ -244,11 +244,11 @@ cdef void move(Call* c) noexcept nogil:
     if not take_database(c, c.arguments[2], &database):
         return
     if database == c.database:
-        say_error(c, b"ERR source and destination objects are the same")
+        reply_error(c, b"ERR source and destination objects are the same")
     elif find_key(c, c.arguments[1]) == NULL or is_there(c, database, c.arguments[1]):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif relocate(c, database, c.arguments[1], b"move_from", b"move_to"):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void copy(Call* c) noexcept nogil:
@@ -262,24 +262,24 @@ cdef void copy(Call* c) noexcept nogil:
             if not take_database(c, c.arguments[i], &database):
                 return
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return
         i += 1
     if database == c.database and same_key(c.arguments[1], c.arguments[2]):
-        say_error(c, b"ERR source and destination objects are the same")
+        reply_error(c, b"ERR source and destination objects are the same")
     elif read_key(c, c.arguments[1]) == NULL or (is_there(c, database, c.arguments[2]) and not replaces):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif changed(c, copy_key(&c.store.head, c.database, c.arguments[1], database, c.arguments[2])):
         announce(c, NOTIFY_NEW, b"new", database, c.arguments[2])
         announce(c, NOTIFY_GENERIC, b"copy_to", database, c.arguments[2])
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void flush(Call* c, uint32_t database) noexcept nogil:
     if c.count > 2 or (c.count == 2 and not is_word(c.arguments[1], b"async") and not is_word(c.arguments[1], b"sync")):
-        say_syntax(c)
+        reply_syntax(c)
     elif changed(c, flush_database(&c.store.head, database)):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void flushdb(Call* c) noexcept nogil:
@@ -297,9 +297,9 @@ cdef void swapdb(Call* c) noexcept nogil:
     if not take_index(c, 2, b"ERR invalid second DB index", &other):
         return
     if not 0 <= one < OWN_DATABASE or not 0 <= other < OWN_DATABASE:
-        say_error(c, b"ERR DB index is out of range")
+        reply_error(c, b"ERR DB index is out of range")
     elif changed(c, swap_databases(&c.store.head, <uint32_t>one, <uint32_t>other)):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef bint take_index(Call* c, uint32_t i, const char* otherwise, int64_t* value) noexcept nogil:
@@ -307,7 +307,7 @@ cdef bint take_index(Call* c, uint32_t i, const char* otherwise, int64_t* value)
     if take_integer(c, c.arguments[i], value):
         return True
     c.reply.size = before
-    say_error(c, otherwise)
+    reply_error(c, otherwise)
     return False
 
 

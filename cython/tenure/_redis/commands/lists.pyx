@@ -7,8 +7,8 @@ from libc.string cimport memcmp, memcpy, memset
 from tenure._redis.blocked cimport still_lacks
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_LIST, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, peek_key, say_array, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_ok,
-    say_syntax, say_wrong_arity, take_integer,
+    find_typed, is_word, parse_integer, peek_key, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
+    reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, take_integer,
 )
 from tenure._redis.commands.collections cimport take_multi_pop
 from tenure._redis.encodings.positions cimport Position, position_between, position_key, position_step
@@ -66,12 +66,12 @@ cdef void push(Call* c, bint left, bint only_there) noexcept nogil:
     if refused:
         return
     if only_there and item == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     for i in range(2, c.count):
         if not push_one(c, c.arguments[1], left, c.arguments[i]):
             return
-    say_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
+    reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
 
 
 cdef void lpush(Call* c) noexcept nogil:
@@ -104,7 +104,7 @@ cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
         for i in range(values.size):
             if not push_one(c, key, False, values.data[i]):
                 break
-        say_integer(c, <int64_t>values.size)
+        reply_integer(c, <int64_t>values.size)
     copies.release()
 
 
@@ -112,7 +112,7 @@ cdef bint pop_one(Call* c, Key key, const Item* item, bint left) noexcept nogil:
     """Replies with the element at that end and takes it out."""
     cdef Element element
     element_at_end(c, item, left, &element)
-    say_bulk(c, element.value)
+    reply_bulk(c, element.value)
     return changed(c, drop_element(&c.store.head, c.database, key, element.key))
 
 
@@ -120,7 +120,7 @@ cdef void pop_several(Call* c, Key key, bint left, uint64_t count) noexcept nogi
     cdef bint refused
     cdef Item* item = list_at(c, key, &refused)
     count = min(count, length_of(c, item))
-    say_array(c, count)
+    reply_array(c, count)
     while count and pop_one(c, key, item, left):
         count -= 1
         item = list_at(c, key, &refused)
@@ -132,19 +132,19 @@ cdef void pop(Call* c, bint left) noexcept nogil:
     cdef Item* item
     cdef int64_t count = 0
     if c.count > 3:
-        say_wrong_arity(c)
+        reply_wrong_arity(c)
         return
     if c.count == 3 and (not parse_integer(c.arguments[2], &count) or count < 0):
-        say_error(c, b"ERR value is out of range, must be positive")
+        reply_error(c, b"ERR value is out of range, must be positive")
         return
     item = list_at(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
         if c.count == 3:
-            say_nil_array(c)
+            reply_nil_array(c)
         else:
-            say_nil(c)
+            reply_nil(c)
     elif c.count == 3:
         pop_several(c, c.arguments[1], left, <uint64_t>count)
     else:
@@ -169,7 +169,7 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
     if refused:
         return
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
         return
     list_at(c, target, &refused)
     if refused:
@@ -195,7 +195,7 @@ cdef bint take_side(Call* c, Key word, bint* left) noexcept nogil:
     left[0] = is_word(word, b"left")
     if left[0] or is_word(word, b"right"):
         return True
-    say_syntax(c)
+    reply_syntax(c)
     return False
 
 
@@ -220,13 +220,13 @@ cdef void lmpop(Call* c) noexcept nogil:
         if still_lacks(c, c.arguments[i], TYPE_LIST):
             continue
         if list_at(c, c.arguments[i], &refused) != NULL and not refused:
-            say_array(c, 2)
-            say_bulk(c, c.arguments[i])
+            reply_array(c, 2)
+            reply_bulk(c, c.arguments[i])
             pop_several(c, c.arguments[i], left, <uint64_t>count)
             return
         if refused:
             return
-    say_nil_array(c)
+    reply_nil_array(c)
 
 
 # --------------------------------------------------------------------------------------------------------- the middle
@@ -235,7 +235,7 @@ cdef void llen(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item = list_at(c, c.arguments[1], &refused)
     if not refused:
-        say_integer(c, <int64_t>length_of(c, item))
+        reply_integer(c, <int64_t>length_of(c, item))
 
 
 cdef bint select_element(Call* c, const Item* item, int64_t index, Element* element) noexcept nogil:
@@ -256,12 +256,12 @@ cdef void lindex(Call* c) noexcept nogil:
     if refused:
         return
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
     elif take_integer(c, c.arguments[2], &index):
         if select_element(c, item, index, &element):
-            say_bulk(c, element.value)
+            reply_bulk(c, element.value)
         else:
-            say_nil(c)
+            reply_nil(c)
 
 
 cdef bint take_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
@@ -286,13 +286,13 @@ cdef void lrange(Call* c) noexcept nogil:
     if refused:
         return
     if not take_range(c, item, begin, end, &begin, &count):
-        say_array(c, 0)
+        reply_array(c, 0)
         return
-    say_array(c, <uint64_t>count)
+    reply_array(c, <uint64_t>count)
     walk_select(&w, c.base, item, <uint64_t>begin)
     while count:
         walk_element(&w, &element)
-        say_bulk(c, element.value)
+        reply_bulk(c, element.value)
         walk_next(&w)
         count -= 1
 
@@ -331,7 +331,7 @@ cdef void ltrim(Call* c) noexcept nogil:
         announce(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])      # also if nothing was removed
         if peek_key(c, c.arguments[1]) == NULL:
             announce(c, NOTIFY_GENERIC, b"del", c.database, c.arguments[1])
-    say_ok(c)
+    reply_ok(c)
 
 
 cdef void lset(Call* c) noexcept nogil:
@@ -342,12 +342,12 @@ cdef void lset(Call* c) noexcept nogil:
     if refused:
         return
     if item == NULL:
-        say_error(c, b"ERR no such key")
+        reply_error(c, b"ERR no such key")
     elif take_integer(c, c.arguments[2], &index):
         if not select_element(c, item, index, &element):
-            say_error(c, b"ERR index out of range")
+            reply_error(c, b"ERR index out of range")
         elif changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, element.key, c.arguments[3])):
-            say_ok(c)
+            reply_ok(c)
 
 
 cdef void linsert(Call* c) noexcept nogil:
@@ -357,19 +357,19 @@ cdef void linsert(Call* c) noexcept nogil:
     cdef Position position
     cdef Walk w
     if not before and not is_word(c.arguments[2], b"after"):
-        say_syntax(c)
+        reply_syntax(c)
         return
     item = list_at(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     walk_first(&w, c.base, item)
     while walk_element(&w, &element) and not same_bytes(element.value, c.arguments[3]):
         walk_next(&w)
     if not walk_element(&w, &element):
-        say_integer(c, -1)
+        reply_integer(c, -1)
         return
     if before:
         walk_back(&w)
@@ -379,10 +379,10 @@ cdef void linsert(Call* c) noexcept nogil:
     if not found:
         position_step(element.key, -1 if before else 1, &position)
     elif not position_between(adjacent.key if before else element.key, element.key if before else adjacent.key, &position):
-        say_error(c, b"ERR too many elements were inserted at one place: copy the list")
+        reply_error(c, b"ERR too many elements were inserted at one place: copy the list")
         return
     if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(&position), c.arguments[4])):
-        say_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
+        reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
 
 
 cdef void lrem(Call* c) noexcept nogil:
@@ -419,7 +419,7 @@ cdef void lrem(Call* c) noexcept nogil:
         gone += 1
         left -= 1
         rank -= 1 if backwards else 0
-    say_integer(c, gone)
+    reply_integer(c, gone)
 
 
 cdef void lpos(Call* c) noexcept nogil:
@@ -431,26 +431,26 @@ cdef void lpos(Call* c) noexcept nogil:
     cdef Item* item
     while i < c.count:
         if i + 1 == c.count:
-            say_syntax(c)
+            reply_syntax(c)
             return
         if is_word(c.arguments[i], b"rank"):
             if not take_integer(c, c.arguments[i + 1], &rank):
                 return
             if rank == 0:
-                say_error(c, b"ERR RANK can't be zero: use 1 to start from the first match, 2 from the second "
-                          b"... or use negative to start from the end of the list")
+                reply_error(c, b"ERR RANK can't be zero: use 1 to start from the first match, 2 from the second "
+                            b"... or use negative to start from the end of the list")
                 return
         elif is_word(c.arguments[i], b"count"):
             several = True
             if not parse_integer(c.arguments[i + 1], &count) or count < 0:
-                say_error(c, b"ERR COUNT can't be negative")
+                reply_error(c, b"ERR COUNT can't be negative")
                 return
         elif is_word(c.arguments[i], b"maxlen"):
             if not parse_integer(c.arguments[i + 1], &most) or most < 0:
-                say_error(c, b"ERR MAXLEN can't be negative")
+                reply_error(c, b"ERR MAXLEN can't be negative")
                 return
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return
         i += 2
     item = list_at(c, c.arguments[1], &refused)
@@ -461,7 +461,7 @@ cdef void lpos(Call* c) noexcept nogil:
     rank = -rank if backwards else rank
     if several:
         count_matches(c, item, backwards, rank, count, most, &matches)
-        say_array(c, <uint64_t>matches)
+        reply_array(c, <uint64_t>matches)
     if item != NULL:
         if backwards:
             walk_last(&w, c.base, item)
@@ -472,7 +472,7 @@ cdef void lpos(Call* c) noexcept nogil:
                 rank -= 1
                 if rank <= 0:
                     at = length - 1 - seen if backwards else seen
-                    say_integer(c, at)
+                    reply_integer(c, at)
                     found += 1
             seen += 1
             if backwards:
@@ -480,7 +480,7 @@ cdef void lpos(Call* c) noexcept nogil:
             else:
                 walk_next(&w)
     if found == 0 and not several:
-        say_nil(c)
+        reply_nil(c)
 
 
 cdef void count_matches(

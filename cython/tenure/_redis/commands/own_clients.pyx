@@ -27,7 +27,7 @@ from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
 from tenure._host.waiter cimport Caller
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
-    GROUP_STRING, Call, Command, is_word, say_array, say_array_around, say_bulk, say_error, say_integer, say_nil,
+    GROUP_STRING, Call, Command, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer, reply_nil,
     take_integer,
 )
 from tenure._redis.table cimport command_of, declare
@@ -72,9 +72,9 @@ cdef bint is_as_it_was(Call* c, Key footprint) noexcept nogil:
     if not r.bad and database == c.database:
         count_unchanged(c.base, c.root, c.database, &r, &changed)
     if r.bad or database != c.database:
-        say_error(c, b"ERR not a footprint")
+        reply_error(c, b"ERR not a footprint")
     elif changed:
-        say_error(c, b"CHANGED what was read before has changed since")
+        reply_error(c, b"CHANGED what was read before has changed since")
     return not r.bad and database == c.database and not changed
 
 
@@ -122,9 +122,9 @@ cdef void read(Call* c) noexcept nogil:
     if not is_as_it_was(c, c.arguments[1]):
         return
     if most == 0:
-        say_array(c, 2)
-        say_integer(c, <int64_t>c.root.version)
-        say_integer(c, <int64_t>keys_between(c, first, end))
+        reply_array(c, 2)
+        reply_integer(c, <int64_t>c.root.version)
+        reply_integer(c, <int64_t>keys_between(c, first, end))
         return
     page = c.reply.size
     begin_page(c, &at, first, end, backwards)
@@ -141,11 +141,11 @@ cdef void read(Call* c) noexcept nogil:
                 c.undecided = True      # the leader settles it
                 return
         else:
-            say_bulk(c, key)
+            reply_bulk(c, key)
             if item.type == TYPE_STRING:
-                say_bulk(c, value_bytes(c.base, item))
+                reply_bulk(c, value_bytes(c.base, item))
             else:
-                say_nil(c)
+                reply_nil(c)
             shown += 1
         passed += 1
         if backwards:
@@ -153,13 +153,13 @@ cdef void read(Call* c) noexcept nogil:
         else:
             cursor_next(&at)
         item = cursor_item(&at)
-    say_integer(c, <int64_t>c.root.version)
-    say_integer(c, <int64_t>passed)
+    reply_integer(c, <int64_t>c.root.version)
+    reply_integer(c, <int64_t>passed)
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_bulk(c, item_key(item, BY_KEY))
-    say_array_around(c, page, 2 * shown + 3)
+        reply_bulk(c, item_key(item, BY_KEY))
+    reply_array_around(c, page, 2 * shown + 3)
 
 
 cdef void list_locks(Call* c) noexcept nogil:
@@ -181,19 +181,19 @@ cdef void list_locks(Call* c) noexcept nogil:
             name.bytes += prefix.size
             name.size -= prefix.size
             memcpy(&token, value_bytes(c.base, item).bytes, sizeof(token))
-            say_array(c, 3)
-            say_bulk(c, name)
-            say_integer(c, <int64_t>token)
-            say_integer(c, end_of(item) - c.now_ms)
+            reply_array(c, 3)
+            reply_bulk(c, name)
+            reply_integer(c, <int64_t>token)
+            reply_integer(c, end_of(item) - c.now_ms)
             count += 1
         cursor_next(&at)
         item = cursor_item(&at)
-    say_array_around(c, begin, count)
+    reply_array_around(c, begin, count)
 
 
 # ------------------------------------------------------------------------------------------------------------ watching
 
-cdef bint say_change(Call* c, const KeyChange* one) noexcept nogil:
+cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil:
     """False: the key has changed again, and that change is reported instead."""
     # relaxed: this thread stores it. Not `c.root`, which has changes that may never be committed
     cdef const Root* committed = <const Root*>space_at(c.base, c.store.versions.shared.published.load(memory_order_relaxed))
@@ -204,17 +204,17 @@ cdef bint say_change(Call* c, const KeyChange* one) noexcept nogil:
         if item == NULL or item.birth > one.version or item.type != TYPE_STRING:
             return False
         value = value_bytes(c.base, item)
-    say_integer(c, <int64_t>one.version)
-    say_integer(c, <int64_t>one.number)
-    say_bulk(c, one.key)
+    reply_integer(c, <int64_t>one.version)
+    reply_integer(c, <int64_t>one.number)
+    reply_bulk(c, one.key)
     if one.kind == EFFECT_DROP:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_bulk(c, value)
+        reply_bulk(c, value)
     return True
 
 
-cdef void say_changes(Call* c, Watch* w) noexcept nogil:
+cdef void reply_changes(Call* c, Watch* w) noexcept nogil:
     cdef size_t begin = c.reply.size, i
     cdef uint64_t shown = 0, read_bytes = 0
     cdef JournalCode code = JOURNAL_READ
@@ -222,7 +222,7 @@ cdef void say_changes(Call* c, Watch* w) noexcept nogil:
         code = watch_next(w)
         read_bytes += w.record.size
         for i in range(w.found.size):
-            shown += say_change(c, &w.found.data[i])
+            shown += reply_change(c, &w.found.data[i])
             if c.reply.size - begin > PAGE_BYTES:
                 w.version = w.found.data[i].version
                 w.number = w.found.data[i].number
@@ -231,12 +231,12 @@ cdef void say_changes(Call* c, Watch* w) noexcept nogil:
         c.lost = True
     elif code == JOURNAL_GONE:
         c.reply.size = begin
-        say_error(c, b"COMPACTED the changes after this place are no longer kept")
+        reply_error(c, b"COMPACTED the changes after this place are no longer kept")
     else:
-        say_integer(c, <int64_t>w.version)
-        say_integer(c, <int64_t>w.number)
-        say_integer(c, code == JOURNAL_READ)
-        say_array_around(c, begin, 4 * shown + 3)
+        reply_integer(c, <int64_t>w.version)
+        reply_integer(c, <int64_t>w.number)
+        reply_integer(c, code == JOURNAL_READ)
+        reply_array_around(c, begin, 4 * shown + 3)
 
 
 cdef void changes(Call* c) noexcept nogil:
@@ -250,10 +250,10 @@ cdef void changes(Call* c) noexcept nogil:
     memset(&w, 0, sizeof(w))
     w.journal = journal_of(c.store)
     if version < 0 or number < 0 or w.journal == NULL:
-        say_error(c, b"ERR not a place in the journal")
+        reply_error(c, b"ERR not a place in the journal")
         return
     if <uint64_t>version > c.root.version:      # this leader has every version that the group has ever shown
-        say_error(c, b"COMPACTED this place is beyond the store's version")
+        reply_error(c, b"COMPACTED this place is beyond the store's version")
         return
     w.database = c.database
     w.version = <uint64_t>version
@@ -261,7 +261,7 @@ cdef void changes(Call* c) noexcept nogil:
     w.first = c.arguments[3]
     if c.arguments[4].size:
         w.end = c.arguments[4]
-    say_changes(c, &w)
+    reply_changes(c, &w)
     watch_release(&w)
 
 
@@ -318,20 +318,20 @@ cdef void ask(Call* c, uint64_t ticket) noexcept nogil:
     cdef Vec[char] answer
     cdef int code
     if not may_ask(request, ticket != 0):
-        say_error(c, b"ERR not a request that clients may make")
+        reply_error(c, b"ERR not a request that clients may make")
         return
     memset(&answer, 0, sizeof(answer))
     code = evaluate_in(c.store, ticket, request.bytes, request.size, c.now_ms, &answer)
     said.bytes = answer.data
     said.size = <uint32_t>answer.size
     if code == EVALUATION_DONE:
-        say_bulk(c, said)
+        reply_bulk(c, said)
     elif code == EVALUATION_BLOCKED:
         c.blocked = True
     elif code == EVALUATION_NO_MEMORY or code == EVALUATION_TOO_LARGE:
         c.full = True           # the reply says which
     else:
-        say_error(c, b"ERR not a request")
+        reply_error(c, b"ERR not a request")
     answer.release()
 
 

@@ -3,7 +3,7 @@ that hears of a change can read it on every member."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._redis.call cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, say_integer
+from tenure._redis.call cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, reply_integer
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport put_message
 from tenure._store.store cimport Listener
@@ -17,7 +17,7 @@ cdef void publish_to(Call* c, uint32_t kind) noexcept nogil:
         one = &c.store.listeners.data[i]
         count += one.count(one.self, kind, c.arguments[1])
     if changed(c, put_message(&c.store.head, kind, c.arguments[1], c.arguments[2])):
-        say_integer(c, <int64_t>count)
+        reply_integer(c, <int64_t>count)
 
 
 cdef void publish(Call* c) noexcept nogil:

@@ -10,7 +10,8 @@ from libc.string cimport memcmp, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, find_typed, is_word,
-    parse_unsigned, peek_key, say_array, say_bulk, say_error, say_nil, say_syntax, spell_float, take_integer, type_name,
+    parse_unsigned, peek_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, spell_float, take_integer,
+    type_name,
 )
 from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
 from tenure._redis.encodings.scored cimport member_of, score_of
@@ -40,7 +41,7 @@ cdef struct Scan:
 cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
     cdef const char* refusal = pattern_refusal(pattern)
     if refusal != NULL:
-        say_error(c, refusal)
+        reply_error(c, refusal)
         return False
     s.pattern = pattern
     s.any_name = pattern.size == 1 and pattern.bytes[0] == c"*"
@@ -103,11 +104,11 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
     return True
 
 
-cdef void say_keys(Call* c, const Vec[Key]* found) noexcept nogil:
+cdef void reply_keys(Call* c, const Vec[Key]* found) noexcept nogil:
     cdef uint64_t i
-    say_array(c, found.size)
+    reply_array(c, found.size)
     for i in range(found.size):
-        say_bulk(c, found.data[i])
+        reply_bulk(c, found.data[i])
 
 
 cdef void keys(Call* c) noexcept nogil:
@@ -117,7 +118,7 @@ cdef void keys(Call* c) noexcept nogil:
     begin_scan(&s)
     s.count = UINT64_MAX
     if take_pattern(c, &s, c.arguments[1]) and scan_keys(c, &s, &found):
-        say_keys(c, &found)
+        reply_keys(c, &found)
     found.release()
 
 
@@ -127,13 +128,13 @@ cdef void randomkey(Call* c) noexcept nogil:
     while count:
         item = tree_select(c.base, keys_of(c), random_below(count))
         if not has_ended(c, item):
-            say_bulk(c, item_key(item, BY_KEY))
+            reply_bulk(c, item_key(item, BY_KEY))
             return
         peek_key(c, item_key(item, BY_KEY))
         if c.undecided or c.full:
             return
         count = tree_count(c.base, keys_of(c))
-    say_nil(c)
+    reply_nil(c)
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -141,7 +142,7 @@ cdef void randomkey(Call* c) noexcept nogil:
 cdef bint take_place(Call* c, Key argument, uint64_t* place) noexcept nogil:
     if parse_unsigned(argument, place):
         return True
-    say_error(c, b"ERR invalid cursor")
+    reply_error(c, b"ERR invalid cursor")
     return False
 
 
@@ -150,13 +151,13 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
     s.any_name = True
     while i < c.count:
         if i + 1 == c.count:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         if is_word(c.arguments[i], b"count"):
             if not take_integer(c, c.arguments[i + 1], &count):
                 return False
             if count < 1:
-                say_syntax(c)
+                reply_syntax(c)
                 return False
         elif is_word(c.arguments[i], b"match"):
             if not take_pattern(c, s, c.arguments[i + 1]):
@@ -164,20 +165,20 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
         elif keys and is_word(c.arguments[i], b"type"):
             s.type = c.arguments[i + 1]
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 2
     s.count = <uint64_t>count
     return True
 
 
-cdef void say_place(Call* c, uint64_t place) noexcept nogil:
+cdef void reply_place(Call* c, uint64_t place) noexcept nogil:
     cdef char text[24]
     cdef Key spelled
     spelled.bytes = text
     spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>place)
-    say_array(c, 2)
-    say_bulk(c, spelled)
+    reply_array(c, 2)
+    reply_bulk(c, spelled)
 
 
 cdef void scan(Call* c) noexcept nogil:
@@ -188,8 +189,8 @@ cdef void scan(Call* c) noexcept nogil:
     if not take_place(c, c.arguments[1], &s.place) or not take_options(c, 2, True, &s):
         return
     if scan_keys(c, &s, &found):
-        say_place(c, s.place)
-        say_keys(c, &found)
+        reply_place(c, s.place)
+        reply_keys(c, &found)
     found.release()
 
 
@@ -237,19 +238,19 @@ cdef bint scan_tree(Call* c, const Item* item, Scan* s, Vec[Element]* found) noe
     return True
 
 
-cdef void say_elements(Call* c, const Item* item, const Vec[Element]* found) noexcept nogil:
+cdef void reply_elements(Call* c, const Item* item, const Vec[Element]* found) noexcept nogil:
     cdef char text[64]
     cdef Key score
     cdef uint64_t i
     score.bytes = text
-    say_array(c, found.size if item == NULL or item.type == TYPE_SET else 2 * found.size)
+    reply_array(c, found.size if item == NULL or item.type == TYPE_SET else 2 * found.size)
     for i in range(found.size):
-        say_bulk(c, name_of(item, &found.data[i]))
+        reply_bulk(c, name_of(item, &found.data[i]))
         if item.type == TYPE_HASH:
-            say_bulk(c, found.data[i].value)
+            reply_bulk(c, found.data[i].value)
         elif item.type == TYPE_SORTED_SET:
             score.size = spell_float(score_of(&found.data[i]), text)
-            say_bulk(c, score)
+            reply_bulk(c, score)
 
 
 cdef void scan_elements(Call* c, Type type) noexcept nogil:
@@ -268,8 +269,8 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
         s.place = 0
     elif not (scan_tree(c, item, &s, &found) if elements_tree(item) else scan_packed(c, item, &s, &found)):
         c.lost = True
-    say_place(c, s.place)
-    say_elements(c, item, &found)
+    reply_place(c, s.place)
+    reply_elements(c, item, &found)
     found.release()
 
 

@@ -11,10 +11,10 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr
 
-from tenure._net.resp cimport reply_error
+from tenure._net.resp cimport emit_error
 from tenure._redis.call cimport (
-    FLAG_WHILE_PAUSED, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, GROUP_SCRIPTING, Call,
-    changed, is_word, say_array, say_bulk, say_error, say_integer, say_ok,
+    FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WHILE_PAUSED, GROUP_SCRIPTING, Call,
+    changed, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_ok,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.random cimport random_below
@@ -22,7 +22,7 @@ from tenure._redis.scripting.lua_commands cimport flag_of
 from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter, Script
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, find_text, give_interpreter
 from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
-from tenure._redis.table cimport declare, say_help
+from tenure._redis.table cimport declare, reply_help
 from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
 from tenure._store.elements cimport TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_select
 from tenure._store.node cimport OWN_DATABASE, Item, Key
@@ -97,7 +97,7 @@ cdef bint put_in_state(Call* c, Script* script, Key kind) noexcept nogil:
 cdef bint refuse_word(Call* c, const char* why, Key word) noexcept nogil:
     cdef char text[200]
     snprintf(text, sizeof(text), b"ERR %s: %.*s", why, <int>min(word.size, <uint32_t>100), word.bytes)
-    say_error(c, text)
+    reply_error(c, text)
     return False
 
 
@@ -129,7 +129,7 @@ cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexc
         return True
     end = <const char*>memchr(text.bytes, c"\n", text.size)
     if end == NULL:
-        say_error(c, b"ERR Invalid script shebang")
+        reply_error(c, b"ERR Invalid script shebang")
         return False
     body[0] = <uint32_t>(end - text.bytes)
     flags[0] = SCRIPT_DECLARED
@@ -157,9 +157,9 @@ cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil
     script = add_script(i, sha, text, body, flags, False)
     if script < 0:
         if i.text.size:
-            c.lost = c.lost or not reply_error(c.reply, i.text.data, i.text.size)
+            c.lost = c.lost or not emit_error(c.reply, i.text.data, i.text.size)
         else:
-            say_error(c, b"ERR no memory for a script")
+            reply_error(c, b"ERR no memory for a script")
     return script
 
 
@@ -200,7 +200,7 @@ cdef int script_by_sha(Call* c, Interpreter* i, Key given) noexcept nogil:
         return script
     if script < 0 and text_in_state(c, key_of(sha, SHA_BYTES), &text):
         return compile_text(c, i, key_of(sha, SHA_BYTES), text)
-    say_error(c, b"NOSCRIPT No matching script. Please use EVAL.")
+    reply_error(c, b"NOSCRIPT No matching script. Please use EVAL.")
     return -1
 
 
@@ -212,7 +212,7 @@ cdef void evaluate(Call* c, bint by_sha, bint read_only) noexcept nogil:
     cdef Script* known
     cdef int script
     if by_sha and c.arguments[1].size != SHA_BYTES:
-        say_error(c, b"NOSCRIPT No matching script. Please use EVAL.")
+        reply_error(c, b"NOSCRIPT No matching script. Please use EVAL.")
         return
     if not take_keys_count(c, b"ERR value is not an integer or out of range", &keys_count):
         return
@@ -252,7 +252,7 @@ cdef void load(Call* c) noexcept nogil:
         return
     script = script_by_text(c, i, c.arguments[2], True)
     if script >= 0:
-        say_bulk(c, key_of(i.scripts.data[script].sha, SHA_BYTES))
+        reply_bulk(c, key_of(i.scripts.data[script].sha, SHA_BYTES))
     give_interpreter(i)
 
 
@@ -260,21 +260,21 @@ cdef void exists(Call* c) noexcept nogil:
     cdef char sha[SHA_BYTES]
     cdef Key text
     cdef uint32_t i
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
         if c.arguments[i].size != SHA_BYTES:
-            say_integer(c, 0)
+            reply_integer(c, 0)
             continue
         lower_sha(c.arguments[i], sha)
-        say_integer(c, text_in_state(c, key_of(sha, SHA_BYTES), &text))
+        reply_integer(c, text_in_state(c, key_of(sha, SHA_BYTES), &text))
 
 
 cdef void flush(Call* c) noexcept nogil:
     if c.count > 3 or (c.count == 3 and not is_word(c.arguments[2], b"sync") and not is_word(c.arguments[2], b"async")):
-        say_error(c, b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+        reply_error(c, b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
     elif changed(c, drop_key(&c.store.head, OWN_DATABASE, SCRIPTS)) and changed(
             c, drop_key(&c.store.head, OWN_DATABASE, EVALUATED)):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void kill(Call* c) noexcept nogil:
@@ -282,7 +282,7 @@ cdef void kill(Call* c) noexcept nogil:
 
 
 cdef void help_(Call* c) noexcept nogil:
-    say_help(c)
+    reply_help(c)
 
 
 declare(b"eval", eval_, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",

@@ -7,10 +7,10 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SET, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_set, say_syntax,
-    take_integer,
+    find_typed, is_word, parse_integer, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
+    reply_set, reply_syntax, take_integer,
 )
-from tenure._redis.commands.collections cimport remove_elements, reply_can_hold, say_elements_count
+from tenure._redis.commands.collections cimport remove_elements, reply_can_hold, reply_elements_count
 from tenure._redis.commands.many_sets cimport (
     FEW_SETS, Subtracted, drop_repeated_sets, gather_members, is_subtracted, prepare_subtracted, release_subtracted,
 )
@@ -55,7 +55,7 @@ cdef void sadd(Call* c) noexcept nogil:
                 return
             added += 1
             item = set_of(c, &refused)
-    say_integer(c, added)
+    reply_integer(c, added)
 
 
 cdef void srem(Call* c) noexcept nogil:
@@ -63,14 +63,14 @@ cdef void srem(Call* c) noexcept nogil:
 
 
 cdef void scard(Call* c) noexcept nogil:
-    say_elements_count(c, TYPE_SET)
+    reply_elements_count(c, TYPE_SET)
 
 
 cdef void sismember(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item = set_of(c, &refused)
     if not refused:
-        say_integer(c, has(c, item, c.arguments[2]))
+        reply_integer(c, has(c, item, c.arguments[2]))
 
 
 cdef void smismember(Call* c) noexcept nogil:
@@ -79,9 +79,9 @@ cdef void smismember(Call* c) noexcept nogil:
     cdef uint32_t i
     if refused:
         return
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
-        say_integer(c, has(c, item, c.arguments[i]))
+        reply_integer(c, has(c, item, c.arguments[i]))
 
 
 cdef bint move_member(Call* c, bint in_target) noexcept nogil:
@@ -101,25 +101,25 @@ cdef void smove(Call* c) noexcept nogil:
     if refused:
         return
     if source == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     target = find_typed(c, c.arguments[2], TYPE_SET, &refused)
     if refused:
         return
     if not has(c, source, c.arguments[3]):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif source == target or move_member(c, has(c, target, c.arguments[3])):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 # ------------------------------------------------------------------------------------------------------------- random
 
-cdef void say_ranked(Call* c, const Item* item, uint64_t rank) noexcept nogil:
+cdef void reply_ranked(Call* c, const Item* item, uint64_t rank) noexcept nogil:
     cdef Walk w
     cdef Element element
     walk_select(&w, c.base, item, rank)
     walk_element(&w, &element)
-    say_bulk(c, element.key)
+    reply_bulk(c, element.key)
 
 
 cdef void srandmember(Call* c) noexcept nogil:
@@ -129,13 +129,13 @@ cdef void srandmember(Call* c) noexcept nogil:
     cdef uint64_t all
     cdef uint64_t* ranks
     if c.count > 3:
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count == 3:
         if not take_integer(c, c.arguments[2], &count):
             return
         if count < -(INT64_MAX // 2):
-            say_error(c, b"ERR value is out of range")
+            reply_error(c, b"ERR value is out of range")
             return
     item = set_of(c, &refused)
     if refused:
@@ -143,17 +143,17 @@ cdef void srandmember(Call* c) noexcept nogil:
     all = elements_count(c.base, item) if item != NULL else 0
     if c.count == 2:
         if all == 0:
-            say_nil(c)
+            reply_nil(c)
         else:
-            say_ranked(c, item, random_below(all))
+            reply_ranked(c, item, random_below(all))
     elif all == 0 or count == 0:
-        say_array(c, 0)
+        reply_array(c, 0)
     elif count < 0:
         if not reply_can_hold(c, <uint64_t>-count):
             return
-        say_array(c, <uint64_t>-count)
+        reply_array(c, <uint64_t>-count)
         while count and not c.lost:
-            say_ranked(c, item, random_below(all))
+            reply_ranked(c, item, random_below(all))
             count += 1
     else:
         ranks = sample_ranks(all, <uint64_t>count)
@@ -161,9 +161,9 @@ cdef void srandmember(Call* c) noexcept nogil:
             c.lost = True
             return
         count = min(count, <int64_t>all)
-        say_array(c, <uint64_t>count)
+        reply_array(c, <uint64_t>count)
         for i in range(count):
-            say_ranked(c, item, ranks[i])
+            reply_ranked(c, item, ranks[i])
         free(ranks)
 
 
@@ -173,7 +173,7 @@ cdef bint pop_one(Call* c, const Item* item) noexcept nogil:
     cdef Element element
     walk_select(&w, c.base, item, random_below(elements_count(c.base, item)))
     walk_element(&w, &element)
-    say_bulk(c, element.key)
+    reply_bulk(c, element.key)
     return changed(c, drop_element(&c.store.head, c.database, c.arguments[1], element.key))
 
 
@@ -183,21 +183,21 @@ cdef void spop(Call* c) noexcept nogil:
     cdef int64_t count = 1
     cdef uint64_t all
     if c.count > 3:
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count == 3 and (not parse_integer(c.arguments[2], &count) or count < 0):
-        say_error(c, b"ERR value is out of range, must be positive")
+        reply_error(c, b"ERR value is out of range, must be positive")
         return
     item = set_of(c, &refused)
     if refused:
         return
     all = elements_count(c.base, item) if item != NULL else 0
     if c.count == 2 and all == 0:
-        say_nil(c)
+        reply_nil(c)
         return
     count = min(count, <int64_t>all)
     if c.count == 3:
-        say_set(c, <uint64_t>count)
+        reply_set(c, <uint64_t>count)
     while count and pop_one(c, item):
         count -= 1
         item = set_of(c, &refused)
@@ -289,7 +289,7 @@ cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[
     return count
 
 
-cdef void say_combined(Call* c, Combination how) noexcept nogil:
+cdef void reply_combined(Call* c, Combination how) noexcept nogil:
     cdef Sets sets
     cdef Vec[Key] found
     cdef uint64_t count, i
@@ -297,9 +297,9 @@ cdef void say_combined(Call* c, Combination how) noexcept nogil:
     if not take_sets(c, 1, c.count - 1, &sets):
         return
     count = combine(c, &sets, how, <uint64_t>INT64_MAX, &found)
-    say_set(c, count)
+    reply_set(c, count)
     for i in range(found.size):
-        say_bulk(c, found.data[i])
+        reply_bulk(c, found.data[i])
     found.release()
     sets.items.release()
 
@@ -319,22 +319,22 @@ cdef void store_combined(Call* c, Combination how) noexcept nogil:
         for i in range(found.size):
             if not changed(c, put_element(&c.store.head, c.database, target, TYPE_SET, found.data[i], NOTHING)):
                 break
-        say_integer(c, <int64_t>count)
+        reply_integer(c, <int64_t>count)
     copies.release()
     found.release()
     sets.items.release()
 
 
 cdef void sinter(Call* c) noexcept nogil:
-    say_combined(c, INTERSECTION)
+    reply_combined(c, INTERSECTION)
 
 
 cdef void sunion(Call* c) noexcept nogil:
-    say_combined(c, UNION)
+    reply_combined(c, UNION)
 
 
 cdef void sdiff(Call* c) noexcept nogil:
-    say_combined(c, DIFFERENCE)
+    reply_combined(c, DIFFERENCE)
 
 
 cdef void sinterstore(Call* c) noexcept nogil:
@@ -356,11 +356,11 @@ cdef void smembers(Call* c) noexcept nogil:
     cdef Walk w
     if refused:
         return
-    say_set(c, elements_count(c.base, item) if item != NULL else 0)
+    reply_set(c, elements_count(c.base, item) if item != NULL else 0)
     if item != NULL:
         walk_first(&w, c.base, item)
         while walk_element(&w, &element):
-            say_bulk(c, element.key)
+            reply_bulk(c, element.key)
             walk_next(&w)
 
 
@@ -369,22 +369,22 @@ cdef void sintercard(Call* c) noexcept nogil:
     cdef int64_t keys, limit = 0
     cdef uint32_t i
     if not parse_integer(c.arguments[1], &keys) or keys < 1:
-        say_error(c, b"ERR numkeys should be greater than 0")
+        reply_error(c, b"ERR numkeys should be greater than 0")
         return
     if keys > <int64_t>c.count - 2:
-        say_error(c, b"ERR Number of keys can't be greater than number of args")
+        reply_error(c, b"ERR Number of keys can't be greater than number of args")
         return
     i = 2 + <uint32_t>keys
     while i < c.count:
         if not is_word(c.arguments[i], b"limit") or i + 1 == c.count:
-            say_syntax(c)
+            reply_syntax(c)
             return
         if not parse_integer(c.arguments[i + 1], &limit) or limit < 0:
-            say_error(c, b"ERR LIMIT can't be negative")
+            reply_error(c, b"ERR LIMIT can't be negative")
             return
         i += 2
     if take_sets(c, 2, <uint32_t>keys, &sets):
-        say_integer(c, <int64_t>combine(c, &sets, INTERSECTION, <uint64_t>limit if limit else <uint64_t>INT64_MAX, NULL))
+        reply_integer(c, <int64_t>combine(c, &sets, INTERSECTION, <uint64_t>limit if limit else <uint64_t>INT64_MAX, NULL))
         sets.items.release()
 
 

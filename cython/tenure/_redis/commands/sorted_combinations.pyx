@@ -8,11 +8,11 @@ from libc.string cimport memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, is_word, parse_float,
-    parse_integer, read_key, say_error, say_integer, say_syntax, say_wrong_type, take_integer,
+    parse_integer, read_key, reply_error, reply_integer, reply_syntax, reply_wrong_type, take_integer,
 )
 from tenure._redis.commands.many_sets cimport Subtracted, is_subtracted, prepare_subtracted, release_subtracted
 from tenure._redis.encodings.scored cimport (
-    Scored, member_of, say_scored, say_scored_header, score_of, sort_scored, store_scored,
+    Scored, member_of, reply_scored, reply_scored_header, score_of, sort_scored, store_scored,
 )
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport (
@@ -60,7 +60,7 @@ cdef bint take_sets(Call* c, uint32_t begin, uint32_t count, Sources* s) noexcep
     for i in range(count):
         one.item = read_key(c, c.arguments[begin + i])
         if one.item != NULL and one.item.type != TYPE_SORTED_SET and one.item.type != TYPE_SET:
-            say_wrong_type(c)
+            reply_wrong_type(c)
             return False
         one.weight = 1
         one.size = elements_count(c.base, one.item) if one.item != NULL else 0
@@ -75,7 +75,7 @@ cdef bint take_weights(Call* c, uint32_t begin, Sources* s) noexcept nogil:
     cdef uint32_t i
     for i in range(<uint32_t>s.sets.size):
         if not parse_float(c.arguments[begin + i], &s.sets.data[i].weight):
-            say_error(c, b"ERR weight value is not a float")
+            reply_error(c, b"ERR weight value is not a float")
             return False
     return True
 
@@ -88,7 +88,7 @@ cdef bint take_aggregate(Call* c, Key word, Sources* s) noexcept nogil:
     elif is_word(word, b"max"):
         s.aggregate = GREATEST
     else:
-        say_syntax(c)
+        reply_syntax(c)
         return False
     return True
 
@@ -96,7 +96,7 @@ cdef bint take_aggregate(Call* c, Key word, Sources* s) noexcept nogil:
 cdef bint take_limit(Call* c, Key argument, Sources* s) noexcept nogil:
     cdef int64_t limit
     if not parse_integer(argument, &limit) or limit < 0:
-        say_error(c, b"ERR LIMIT can't be negative")
+        reply_error(c, b"ERR LIMIT can't be negative")
         return False
     s.limit = <uint64_t>(limit if limit else INT64_MAX)
     return True
@@ -122,7 +122,7 @@ cdef bint take_options(Call* c, uint32_t i, Combination how, Purpose purpose, So
             if not take_limit(c, c.arguments[i], s):
                 return False
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     return True
@@ -136,10 +136,10 @@ cdef bint take_sources(Call* c, uint32_t begin, Combination how, Purpose purpose
         return False
     if count < 1:
         snprintf(text, sizeof(text), b"ERR at least 1 input key is needed for '%s' command", c.command.name)
-        say_error(c, text)
+        reply_error(c, text)
         return False
     if count > <int64_t>c.count - begin - 1:
-        say_syntax(c)
+        reply_syntax(c)
         return False
     return take_sets(c, begin + 1, <uint32_t>count, s) and take_options(
         c, begin + 1 + <uint32_t>count, how, purpose, s)
@@ -254,11 +254,11 @@ cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) 
     return count
 
 
-cdef void say_combined(Call* c, const Vec[Scored]* found, bint scores) noexcept nogil:
+cdef void reply_combined(Call* c, const Vec[Scored]* found, bint scores) noexcept nogil:
     cdef uint64_t i
-    say_scored_header(c, found.size, scores)
+    reply_scored_header(c, found.size, scores)
     for i in range(found.size):
-        say_scored(c, found.data[i].member, found.data[i].score, scores)
+        reply_scored(c, found.data[i].member, found.data[i].score, scores)
 
 
 cdef void run(Call* c, Combination how, Purpose purpose) noexcept nogil:
@@ -269,12 +269,12 @@ cdef void run(Call* c, Combination how, Purpose purpose) noexcept nogil:
     s.limit = <uint64_t>INT64_MAX
     if take_sources(c, 2 if purpose == STORES else 1, how, purpose, &s):
         if purpose == COUNTS:
-            say_integer(c, <int64_t>combine(c, &s, how, NULL))
+            reply_integer(c, <int64_t>combine(c, &s, how, NULL))
         else:
             combine(c, &s, how, &found)
             sort_scored(&found)
             if purpose == SAYS:
-                say_combined(c, &found, s.scores)
+                reply_combined(c, &found, s.scores)
             elif not c.full:
                 store_scored(c, c.arguments[1], &found)
     found.release()

@@ -5,11 +5,11 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed, is_word, read_typed,
-    say_error, say_integer, say_syntax, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed, is_word,
+    read_typed, reply_error, reply_integer, reply_syntax, take_integer,
 )
 from tenure._redis.encodings.scored cimport (
-    SCORE_BYTES, Scored, member_of, say_scored, say_scored_header, score_of, score_order, spell_order, store_scored,
+    SCORE_BYTES, Scored, member_of, reply_scored, reply_scored_header, score_of, score_order, spell_order, store_scored,
 )
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport drop_element
@@ -92,11 +92,11 @@ cdef bint take_range(Call* c, RangeBy by, Key low, Key high, Range* range_) noex
     if by == BY_SCORE:
         if parse_score_bound(low, &range_.low) and parse_score_bound(high, &range_.high):
             return True
-        say_error(c, b"ERR min or max is not a float")
+        reply_error(c, b"ERR min or max is not a float")
         return False
     if parse_member_bound(low, &range_.low) and parse_member_bound(high, &range_.high):
         return True
-    say_error(c, b"ERR min or max not valid string range item")
+    reply_error(c, b"ERR min or max not valid string range item")
     return False
 
 
@@ -257,30 +257,30 @@ cdef bint take_options(Call* c, uint32_t i, RangeBy by, Direction direction, bin
         elif by == BY_WORD and is_word(word, b"byscore"):
             by = BY_SCORE
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     o.by = BY_RANK if by == BY_WORD else by
     o.reversed = direction == BACKWARD
     if o.limit != -1 and o.by == BY_RANK:
-        say_error(c, b"ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+        reply_error(c, b"ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
         return False
     if o.scores and o.by == BY_MEMBER:
-        say_error(c, b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+        reply_error(c, b"ERR syntax error, WITHSCORES not supported in combination with BYLEX")
         return False
     return True
 
 
-cdef void say_range(Call* c, const Item* item, Ranks ranks, const Options* o) noexcept nogil:
+cdef void reply_range(Call* c, const Item* item, Ranks ranks, const Options* o) noexcept nogil:
     cdef uint64_t count = ranks.end - ranks.begin
     cdef Element element
     cdef Walk w
-    say_scored_header(c, count, o.scores)
+    reply_scored_header(c, count, o.scores)
     if count:
         walk_select(&w, c.base, item, ranks.end - 1 if o.reversed else ranks.begin)
     while count:
         walk_element(&w, &element)
-        say_scored(c, member_of(&element), score_of(&element), o.scores)
+        reply_scored(c, member_of(&element), score_of(&element), o.scores)
         if o.reversed:
             walk_back(&w)
         else:
@@ -334,7 +334,7 @@ cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) 
     if stores:
         store_range(c, item, ranks)
     else:
-        say_range(c, item, ranks, &o)
+        reply_range(c, item, ranks, &o)
 
 
 cdef void zrange(Call* c) noexcept nogil:
@@ -381,18 +381,18 @@ cdef bint take_ranks(Call* c, RangeBy by, Ranks* ranks) noexcept nogil:
     return not refused
 
 
-cdef void say_count(Call* c, RangeBy by) noexcept nogil:
+cdef void reply_count(Call* c, RangeBy by) noexcept nogil:
     cdef Ranks ranks
     if take_ranks(c, by, &ranks):
-        say_integer(c, <int64_t>(ranks.end - ranks.begin))
+        reply_integer(c, <int64_t>(ranks.end - ranks.begin))
 
 
 cdef void zcount(Call* c) noexcept nogil:
-    say_count(c, BY_SCORE)
+    reply_count(c, BY_SCORE)
 
 
 cdef void zlexcount(Call* c) noexcept nogil:
-    say_count(c, BY_MEMBER)
+    reply_count(c, BY_MEMBER)
 
 
 cdef void remove_range(Call* c, RangeBy by) noexcept nogil:
@@ -408,7 +408,7 @@ cdef void remove_range(Call* c, RangeBy by) noexcept nogil:
         walk_element(&w, &element)
         if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], member_of(&element))):
             return
-    say_integer(c, <int64_t>(ranks.end - ranks.begin))
+    reply_integer(c, <int64_t>(ranks.end - ranks.begin))
 
 
 cdef void zremrangebyrank(Call* c) noexcept nogil:

@@ -8,10 +8,10 @@ from tenure._core.vec cimport Vec
 from tenure._redis.blocked cimport still_lacks
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed,
-    is_word, parse_integer, say_array, say_bulk, say_error, say_float, say_integer, say_nil, say_nil_array, say_syntax,
-    take_float,
+    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float, reply_integer, reply_nil, reply_nil_array,
+    reply_syntax, take_float,
 )
-from tenure._redis.commands.collections cimport remove_elements, say_elements_count, say_random_elements, take_multi_pop
+from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements, take_multi_pop
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
@@ -54,13 +54,13 @@ cdef uint32_t take_adding(Call* c, Adding* how) noexcept nogil:
 
 cdef bint adding_fits(Call* c, const Adding* how, uint32_t begin) noexcept nogil:
     if begin == c.count or (c.count - begin) % 2:
-        say_syntax(c)
+        reply_syntax(c)
     elif how.nx and how.xx:
-        say_error(c, b"ERR XX and NX options at the same time are not compatible")
+        reply_error(c, b"ERR XX and NX options at the same time are not compatible")
     elif (how.gt and how.nx) or (how.lt and how.nx) or (how.gt and how.lt):
-        say_error(c, b"ERR GT, LT, and/or NX options at the same time are not compatible")
+        reply_error(c, b"ERR GT, LT, and/or NX options at the same time are not compatible")
     elif how.increments and c.count - begin > 2:
-        say_error(c, b"ERR INCR option supports a single increment-element pair")
+        reply_error(c, b"ERR INCR option supports a single increment-element pair")
     else:
         return True
     return False
@@ -114,13 +114,13 @@ cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexce
     if how.increments:
         announce_changes(c, b"zincr")
     if outcome == NO_NUMBER:
-        say_error(c, b"ERR resulting score is not a number (NaN)")
+        reply_error(c, b"ERR resulting score is not a number (NaN)")
     elif not how.increments:
-        say_integer(c, counted)
+        reply_integer(c, counted)
     elif outcome == LEFT_ALONE:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_float(c, score + 0.0)
+        reply_float(c, score + 0.0)
 
 
 cdef void add_members(Call* c, Adding* how) noexcept nogil:
@@ -160,22 +160,22 @@ cdef void zrem(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- asking
 
 cdef void zcard(Call* c) noexcept nogil:
-    say_elements_count(c, TYPE_SORTED_SET)
+    reply_elements_count(c, TYPE_SORTED_SET)
 
 
-cdef inline void say_score_of(Call* c, const Item* item, Key member) noexcept nogil:
+cdef inline void reply_score_of(Call* c, const Item* item, Key member) noexcept nogil:
     cdef Element element
     if item != NULL and element_find(c.base, item, member, &element):
-        say_float(c, score_of(&element))
+        reply_float(c, score_of(&element))
     else:
-        say_nil(c)
+        reply_nil(c)
 
 
 cdef void zscore(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item = sorted_set_of(c, &refused)
     if not refused:
-        say_score_of(c, item, c.arguments[2])
+        reply_score_of(c, item, c.arguments[2])
 
 
 cdef void zmscore(Call* c) noexcept nogil:
@@ -184,12 +184,12 @@ cdef void zmscore(Call* c) noexcept nogil:
     cdef uint32_t i
     if refused:
         return
-    say_array(c, c.count - 2)
+    reply_array(c, c.count - 2)
     for i in range(2, c.count):
-        say_score_of(c, item, c.arguments[i])
+        reply_score_of(c, item, c.arguments[i])
 
 
-cdef void say_rank(Call* c, bint reversed) noexcept nogil:
+cdef void reply_rank(Call* c, bint reversed) noexcept nogil:
     cdef bint refused
     cdef Element element
     cdef Item* item = sorted_set_of(c, &refused)
@@ -197,22 +197,22 @@ cdef void say_rank(Call* c, bint reversed) noexcept nogil:
     if refused:
         return
     if item == NULL or not element_find(c.base, item, c.arguments[2], &element):
-        say_nil(c)
+        reply_nil(c)
         return
     rank = elements_below(c.base, item, element.key)
-    say_integer(c, <int64_t>(elements_count(c.base, item) - 1 - rank if reversed else rank))
+    reply_integer(c, <int64_t>(elements_count(c.base, item) - 1 - rank if reversed else rank))
 
 
 cdef void zrank(Call* c) noexcept nogil:
-    say_rank(c, False)
+    reply_rank(c, False)
 
 
 cdef void zrevrank(Call* c) noexcept nogil:
-    say_rank(c, True)
+    reply_rank(c, True)
 
 
 cdef void zrandmember(Call* c) noexcept nogil:
-    say_random_elements(c, TYPE_SORTED_SET, b"withscores")
+    reply_random_elements(c, TYPE_SORTED_SET, b"withscores")
 
 
 # ------------------------------------------------------------------------------------------------------------- taking
@@ -228,8 +228,8 @@ cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count
         else:
             walk_first(&w, c.base, item)
         walk_element(&w, &element)
-        say_bulk(c, member_of(&element))
-        say_float(c, score_of(&element))
+        reply_bulk(c, member_of(&element))
+        reply_float(c, score_of(&element))
         if not changed(c, drop_element(&c.store.head, c.database, key, member_of(&element))):
             return
         count -= 1
@@ -240,9 +240,9 @@ cdef void pop_pairs(Call* c, Key key, Item* item, bint highest, uint64_t count) 
     """The same with each pair in an array."""
     cdef bint refused
     count = min(count, elements_count(c.base, item))
-    say_array(c, count)
+    reply_array(c, count)
     while count and not c.full:
-        say_array(c, 2)
+        reply_array(c, 2)
         pop_several(c, key, item, highest, 1)
         count -= 1
         item = find_typed(c, key, TYPE_SORTED_SET, &refused)
@@ -253,21 +253,21 @@ cdef void pop_end(Call* c, bint highest) noexcept nogil:
     cdef int64_t count = 1
     cdef Item* item
     if c.count > 3:
-        say_syntax(c)
+        reply_syntax(c)
         return
     if c.count == 3 and (not parse_integer(c.arguments[2], &count) or count < 0):
-        say_error(c, b"ERR value is out of range, must be positive")
+        reply_error(c, b"ERR value is out of range, must be positive")
         return
     item = sorted_set_of(c, &refused)
     if refused:
         return
     if item == NULL or count == 0:
-        say_array(c, 0)
+        reply_array(c, 0)
     elif c.count == 3 and c.protocol == 3:
         pop_pairs(c, c.arguments[1], item, highest, <uint64_t>count)
     else:
         count = min(count, <int64_t>elements_count(c.base, item))
-        say_array(c, 2 * <uint64_t>count)
+        reply_array(c, 2 * <uint64_t>count)
         pop_several(c, c.arguments[1], item, highest, <uint64_t>count)
 
 
@@ -294,12 +294,12 @@ cdef void zmpop(Call* c) noexcept nogil:
         if refused:
             return
         if item != NULL:
-            say_array(c, 2)
-            say_bulk(c, c.arguments[i])
+            reply_array(c, 2)
+            reply_bulk(c, c.arguments[i])
             pop_pairs(c, c.arguments[i], item, highest, <uint64_t>count)
             announce_changes(c, b"zpopmax" if highest else b"zpopmin")
             return
-    say_nil_array(c)
+    reply_nil_array(c)
 
 
 declare(b"zadd", zadd, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",

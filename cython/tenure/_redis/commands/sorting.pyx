@@ -10,7 +10,7 @@ from libc.string cimport memchr, memcpy, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, is_word, parse_float, read_key,
-    say_array, say_bulk, say_error, say_nil, say_syntax, say_wrong_type, take_integer,
+    reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
 )
 from tenure._redis.commands.collections cimport reply_can_hold
 from tenure._redis.commands.lists cimport store_list
@@ -77,7 +77,7 @@ cdef bint take_options(Call* c, bint stores, Options* o) noexcept nogil:
                 c.lost = c.full = True
                 return False
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     return True
@@ -180,7 +180,7 @@ cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
         one = &all.data[i]
         one.weight = look_up(c, o.by, one.element) if o.by.bytes != NULL else one.element
         if not o.as_text and one.weight.size and not parse_float(one.weight, &one.number):
-            say_error(c, b"ERR One or more scores can't be converted into double")
+            reply_error(c, b"ERR One or more scores can't be converted into double")
             return False
     return True
 
@@ -230,12 +230,12 @@ cdef void answer(Call* c, const Options* o, Vec[Key]* results) noexcept nogil:
         if not c.full:
             store_list(c, o.target, results)
         return
-    say_array(c, results.size)
+    reply_array(c, results.size)
     for i in range(results.size):
         if results.data[i].bytes == NULL:
-            say_nil(c)
+            reply_nil(c)
         else:
-            say_bulk(c, results.data[i])
+            reply_bulk(c, results.data[i])
 
 
 cdef void run(Call* c, bint stores) noexcept nogil:
@@ -249,7 +249,7 @@ cdef void run(Call* c, bint stores) noexcept nogil:
     if take_options(c, stores, &o):
         item = read_key(c, c.arguments[1])
         if item != NULL and item.type != TYPE_LIST and item.type != TYPE_SET and item.type != TYPE_SORTED_SET:
-            say_wrong_type(c)
+            reply_wrong_type(c)
         elif not gather(c, item, &all):
             c.lost = c.full = True
         elif reply_can_hold(c, count_wanted(&o, all.size) * o.get.size) and put_in_order(c, item, &o, &all):

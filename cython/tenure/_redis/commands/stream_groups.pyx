@@ -6,27 +6,28 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, changed, is_word, parse_integer, say_array,
-    say_array_around, say_bulk, say_error, say_integer, say_nil, say_nil_array, say_ok, say_syntax, take_integer,
-    time_of_date,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, changed, is_word, parse_integer,
+    reply_array, reply_array_around, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok,
+    reply_syntax, take_integer, time_of_date,
 )
 from tenure._redis.encodings.stream_records cimport (
-    CONSUMER_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_drop,
-    consumer_find, consumer_key, consumer_seen, entry_key, group_drop, group_find, group_key, group_put, head_put, held_key,
-    id_compare, id_in, id_of, name_in, parse_id, pending_drop, pending_find, pending_key, pending_put, record_at, record_find,
-    records_below, records_count, records_seek, say_entry, say_id, stream_open, stream_read, take_bound, take_id,
+    CONSUMER_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream,
+    consumer_drop, consumer_find, consumer_key, consumer_seen, entry_key, group_drop, group_find, group_key, group_put,
+    head_put, held_key, id_compare, id_in, id_of, name_in, parse_id, pending_drop, pending_find, pending_key, pending_put,
+    record_at, record_find, records_below, records_count, records_seek, reply_entry, reply_id, stream_open, stream_read,
+    take_bound, take_id,
 )
-from tenure._redis.table cimport declare, say_help
+from tenure._redis.table cimport declare, reply_help
 from tenure._store.elements cimport Element, Walk, walk_element, walk_next, walk_select
 from tenure._store.node cimport Key
 
 
-cdef void say_named(Call* c, const char* format, Key one, Key other) noexcept nogil:
+cdef void reply_named(Call* c, const char* format, Key one, Key other) noexcept nogil:
     cdef char text[512]
     snprintf(
         text, sizeof(text), format, <int>min(one.size, <uint32_t>200), one.bytes, <int>min(other.size, <uint32_t>200),
         other.bytes)
-    say_error(c, text)
+    reply_error(c, text)
 
 
 # -------------------------------------------------------------------------------------------------------------- XGROUP
@@ -49,13 +50,13 @@ cdef bint take_making(Call* c, bint creates, Making* making) noexcept nogil:
             if not take_integer(c, c.arguments[i], &making.read):
                 return False
             if making.read < -1:
-                say_error(c, b"ERR value for ENTRIESREAD must be positive or -1")
+                reply_error(c, b"ERR value for ENTRIESREAD must be positive or -1")
                 return False
         else:
             snprintf(
                 text, sizeof(text), b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XGROUP HELP.",
                 <int>min(c.arguments[1].size, <uint32_t>100), c.arguments[1].bytes)
-            say_error(c, text)
+            reply_error(c, text)
             return False
         i += 1
     return True
@@ -66,8 +67,8 @@ cdef bint open_for_group(Call* c, Stream* s, bint may_miss) noexcept nogil:
         return False
     if s.item != NULL or may_miss:
         return True
-    say_error(c, b"ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM "
-                 b"option to create an empty stream automatically.")
+    reply_error(c, b"ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
+                b"MKSTREAM option to create an empty stream automatically.")
     return False
 
 
@@ -76,7 +77,7 @@ cdef bint open_group(Call* c, Stream* s, Group* group) noexcept nogil:
         return False
     if group_find(s, c.arguments[3], group):
         return True
-    say_named(c, b"NOGROUP No such consumer group '%.*s' for key name '%.*s'", c.arguments[3], c.arguments[2])
+    reply_named(c, b"NOGROUP No such consumer group '%.*s' for key name '%.*s'", c.arguments[3], c.arguments[2])
     return False
 
 
@@ -98,13 +99,13 @@ cdef void create(Call* c) noexcept nogil:
     ):
         return
     if group_find(&s, c.arguments[3], &other):
-        say_error(c, b"BUSYGROUP Consumer Group name already exists")
+        reply_error(c, b"BUSYGROUP Consumer Group name already exists")
         return
     group.read = making.read
     group.number = <uint32_t>s.head.groups
     s.head.groups += 1
     if head_put(&s) and group_put(&s, c.arguments[3], &group):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void setid(Call* c) noexcept nogil:
@@ -119,7 +120,7 @@ cdef void setid(Call* c) noexcept nogil:
         return
     group.read = making.read
     if group_put(&s, c.arguments[3], &group):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void destroy(Call* c) noexcept nogil:
@@ -130,7 +131,7 @@ cdef void destroy(Call* c) noexcept nogil:
         return
     there = group_find(&s, c.arguments[3], &group)
     if group_drop(&s, c.arguments[3]):
-        say_integer(c, there)
+        reply_integer(c, there)
 
 
 cdef void createconsumer(Call* c) noexcept nogil:
@@ -140,9 +141,9 @@ cdef void createconsumer(Call* c) noexcept nogil:
     if not open_group(c, &s, &group):
         return
     if consumer_find(&s, &group, c.arguments[4], &consumer):
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif consumer_seen(&s, c.arguments[3], &group, c.arguments[4], &consumer):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void delconsumer(Call* c) noexcept nogil:
@@ -157,11 +158,11 @@ cdef void delconsumer(Call* c) noexcept nogil:
         held = consumer_key(HELD_RECORD, group.number, consumer.number)
         pending = <int64_t>records_count(&s, &held)
     if consumer_drop(&s, &group, c.arguments[4]):
-        say_integer(c, pending)
+        reply_integer(c, pending)
 
 
 cdef void help_(Call* c) noexcept nogil:
-    say_help(c)
+    reply_help(c)
 
 
 # ---------------------------------------------------------------------------------------------------- acknowledgements
@@ -175,7 +176,7 @@ cdef void xack(Call* c) noexcept nogil:
     if not stream_read(&s, c, c.arguments[1]):
         return
     if not group_find(&s, c.arguments[2], &group):
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     for i in range(3, c.count):
         if not take_id(c, c.arguments[i], &id):
@@ -183,7 +184,7 @@ cdef void xack(Call* c) noexcept nogil:
     for i in range(3, c.count):
         parse_id(c.arguments[i], 0, &id)
         gone += pending_drop(&s, group.number, id)
-    say_integer(c, gone)
+    reply_integer(c, gone)
 
 
 # ------------------------------------------------------------------------------------------------------------- pending
@@ -193,11 +194,11 @@ cdef bint open_pending(Call* c, Stream* s, Group* group) noexcept nogil:
         return False
     if group_find(s, c.arguments[2], group):
         return True
-    say_named(c, b"NOGROUP No such key '%.*s' or consumer group '%.*s'", c.arguments[1], c.arguments[2])
+    reply_named(c, b"NOGROUP No such key '%.*s' or consumer group '%.*s'", c.arguments[1], c.arguments[2])
     return False
 
 
-cdef void say_holders(Call* c, const Stream* s, const Group* group) noexcept nogil:
+cdef void reply_holders(Call* c, const Stream* s, const Group* group) noexcept nogil:
     """Reply with the consumers that have pending entries, and their counts."""
     cdef RecordKey prefix = group_key(CONSUMER_RECORD, group.number), held
     cdef size_t begin = c.reply.size
@@ -216,32 +217,32 @@ cdef void say_holders(Call* c, const Stream* s, const Group* group) noexcept nog
             found += 1
             number.bytes = text
             number.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>count)
-            say_array(c, 2)
-            say_bulk(c, name_in(&element))
-            say_bulk(c, number)
+            reply_array(c, 2)
+            reply_bulk(c, name_in(&element))
+            reply_bulk(c, number)
         walk_next(&w)
-    say_array_around(c, begin, found)
+    reply_array_around(c, begin, found)
 
 
-cdef void say_summary(Call* c, const Stream* s, const Group* group) noexcept nogil:
+cdef void reply_summary(Call* c, const Stream* s, const Group* group) noexcept nogil:
     cdef RecordKey prefix = group_key(PENDING_RECORD, group.number)
     cdef uint64_t count = records_count(s, &prefix)
     cdef Element element
     cdef Walk w
-    say_array(c, 4)
-    say_integer(c, <int64_t>count)
+    reply_array(c, 4)
+    reply_integer(c, <int64_t>count)
     if count == 0:
-        say_nil(c)
-        say_nil(c)
-        say_nil_array(c)
+        reply_nil(c)
+        reply_nil(c)
+        reply_nil_array(c)
         return
     walk_select(&w, c.base, s.item, records_below(s, &prefix))
     walk_element(&w, &element)
-    say_id(c, id_in(&element))
+    reply_id(c, id_in(&element))
     walk_select(&w, c.base, s.item, records_below(s, &prefix) + count - 1)
     walk_element(&w, &element)
-    say_id(c, id_in(&element))
-    say_holders(c, s, group)
+    reply_id(c, id_in(&element))
+    reply_holders(c, s, group)
 
 
 cdef struct Asking:
@@ -260,7 +261,7 @@ cdef bint take_asking(Call* c, Asking* a) noexcept nogil:
             return False
         i = 5
     if c.count < i + 3:
-        say_syntax(c)
+        reply_syntax(c)
         return False
     if c.count > i + 3:
         a.consumer = c.arguments[i + 3]
@@ -270,14 +271,14 @@ cdef bint take_asking(Call* c, Asking* a) noexcept nogil:
     )
 
 
-cdef void say_consumer(Call* c, const Stream* s, uint64_t group, uint64_t consumer) noexcept nogil:
+cdef void reply_consumer(Call* c, const Stream* s, uint64_t group, uint64_t consumer) noexcept nogil:
     cdef RecordKey key = consumer_key(NAME_RECORD, group, consumer)
     cdef Element element
     record_find(s, &key, &element)
-    say_bulk(c, element.value)
+    reply_bulk(c, element.value)
 
 
-cdef void say_pending(Call* c, const Stream* s, const Group* group, const Asking* a) noexcept nogil:
+cdef void reply_pending(Call* c, const Stream* s, const Group* group, const Asking* a) noexcept nogil:
     cdef RecordKey prefix = group_key(PENDING_RECORD, group.number), key = pending_key(group.number, a.first)
     cdef size_t begin = c.reply.size
     cdef int64_t found = 0
@@ -288,7 +289,7 @@ cdef void say_pending(Call* c, const Stream* s, const Group* group, const Asking
     cdef Id id
     if a.consumer.bytes != NULL:
         if not consumer_find(s, group, a.consumer, &consumer):
-            say_array(c, 0)
+            reply_array(c, 0)
             return
         prefix = consumer_key(HELD_RECORD, group.number, consumer.number)
         key = held_key(group.number, consumer.number, a.first)
@@ -298,13 +299,13 @@ cdef void say_pending(Call* c, const Stream* s, const Group* group, const Asking
         pending_find(s, group.number, id, &pending)
         if c.now_ms - pending.delivered_ms >= a.idle_ms:
             found += 1
-            say_array(c, 4)
-            say_id(c, id)
-            say_consumer(c, s, group.number, pending.consumer)
-            say_integer(c, max(c.now_ms - pending.delivered_ms, <int64_t>0))
-            say_integer(c, pending.deliveries)
+            reply_array(c, 4)
+            reply_id(c, id)
+            reply_consumer(c, s, group.number, pending.consumer)
+            reply_integer(c, max(c.now_ms - pending.delivered_ms, <int64_t>0))
+            reply_integer(c, pending.deliveries)
         walk_next(&w)
-    say_array_around(c, begin, <uint64_t>found)
+    reply_array_around(c, begin, <uint64_t>found)
 
 
 cdef void xpending(Call* c) noexcept nogil:
@@ -312,12 +313,12 @@ cdef void xpending(Call* c) noexcept nogil:
     cdef Group group
     cdef Stream s
     if c.count != 3 and not 6 <= c.count <= 9:
-        say_syntax(c)
+        reply_syntax(c)
     elif c.count == 3:
         if open_pending(c, &s, &group):
-            say_summary(c, &s, &group)
+            reply_summary(c, &s, &group)
     elif take_asking(c, &a) and open_pending(c, &s, &group):
-        say_pending(c, &s, &group, &a)
+        reply_pending(c, &s, &group, &a)
 
 
 # ------------------------------------------------------------------------------------------------------------ claiming
@@ -334,7 +335,7 @@ cdef struct Claim:
 cdef bint take_number(Call* c, uint32_t at, const char* otherwise, int64_t* value) noexcept nogil:
     if parse_integer(c.arguments[at], value):
         return True
-    say_error(c, otherwise)
+    reply_error(c, otherwise)
     return False
 
 
@@ -372,7 +373,7 @@ cdef bint take_claim(Call* c, uint32_t i, Claim* claim) noexcept nogil:
         else:
             snprintf(
                 text, sizeof(text), b"ERR Unrecognized XCLAIM option '%.*s'", <int>min(word.size, <uint32_t>200), word.bytes)
-            say_error(c, text)
+            reply_error(c, text)
             return False
         i += 1
     if not timed or not 0 <= claim.delivered_ms <= c.now_ms:
@@ -385,9 +386,9 @@ cdef bint hand_over(
     """A pending entry goes to the consumer of the command, and into the reply."""
     cdef Consumer consumer
     if claim.only_ids:
-        say_id(s.call, id)
+        reply_id(s.call, id)
     else:
-        say_entry(s.call, entry)
+        reply_entry(s.call, entry)
     if not consumer_seen(s, s.call.arguments[2], group, s.call.arguments[3], &consumer):
         return False
     pending.consumer = consumer.number
@@ -445,7 +446,7 @@ cdef void xclaim(Call* c) noexcept nogil:
         parse_id(c.arguments[i], 0, &id)
         if not claim_one(&s, &group, id, &claim, &claimed):
             return
-    say_array_around(c, begin, claimed)
+    reply_array_around(c, begin, claimed)
 
 
 cdef bint take_auto(Call* c, Claim* claim, Id* first, int64_t* limit) noexcept nogil:
@@ -462,22 +463,22 @@ cdef bint take_auto(Call* c, Claim* claim, Id* first, int64_t* limit) noexcept n
         if is_word(c.arguments[i], b"count") and i + 1 < c.count:
             i += 1
             if not parse_integer(c.arguments[i], limit) or not 1 <= limit[0] <= INT64_MAX // 16:
-                say_error(c, b"ERR COUNT must be > 0")
+                reply_error(c, b"ERR COUNT must be > 0")
                 return False
         elif is_word(c.arguments[i], b"justid"):
             claim.only_ids = True
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     return True
 
 
-cdef void say_ids(Call* c, const Vec[Id]* ids) noexcept nogil:
+cdef void reply_ids(Call* c, const Vec[Id]* ids) noexcept nogil:
     cdef uint64_t i
-    say_array(c, ids.size)
+    reply_array(c, ids.size)
     for i in range(ids.size):
-        say_id(c, ids.data[i])
+        reply_id(c, ids.data[i])
 
 
 cdef void claim_all(
@@ -507,9 +508,9 @@ cdef void claim_all(
         records_seek(s, &key, &w)
         if record_at(&w, &prefix, &element) and id_compare(id_in(&element), id) == 0:
             walk_next(&w)
-    say_array_around(s.call, begin, claimed)
+    reply_array_around(s.call, begin, claimed)
     end = s.call.reply.size
-    say_id(s.call, id_in(&element) if record_at(&w, &prefix, &element) else id_of(0, 0))
+    reply_id(s.call, id_in(&element) if record_at(&w, &prefix, &element) else id_of(0, 0))
     rotate(s.call.reply.data + begin, s.call.reply.data + end, s.call.reply.data + s.call.reply.size)
 
 
@@ -527,9 +528,9 @@ cdef void xautoclaim(Call* c) noexcept nogil:
     if not take_auto(c, &claim, &first, &limit) or not open_pending(c, &s, &group):
         return
     memset(&deleted, 0, sizeof(deleted))
-    say_array(c, 3)
+    reply_array(c, 3)
     claim_all(&s, &group, &claim, first, limit, &deleted)
-    say_ids(c, &deleted)
+    reply_ids(c, &deleted)
     deleted.release()
 
 

@@ -5,16 +5,16 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy
 
 from tenure._redis.call cimport (
-    FLAG_READ, GROUP_STREAM, Call, date_of_time, is_word, say_array, say_bulk, say_error, say_integer, say_map, say_nil,
-    say_text, take_integer,
+    FLAG_READ, GROUP_STREAM, Call, date_of_time, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_map,
+    reply_nil, reply_text, take_integer,
 )
-from tenure._redis.commands.stream_progress cimport say_lag
+from tenure._redis.commands.stream_progress cimport reply_lag
 from tenure._redis.encodings.stream_records cimport (
     CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Pending,
     RecordKey, Stream, consumer_key, entries_count, entry_at_end, group_find, group_key, id_in, id_of, kind_key, name_in,
-    pending_find, record_at, record_find, records_count, records_seek, say_entry, say_id, stream_open,
+    pending_find, record_at, record_find, records_count, records_seek, reply_entry, reply_id, stream_open,
 )
-from tenure._redis.table cimport declare, say_help
+from tenure._redis.table cimport declare, reply_help
 from tenure._store.elements cimport Element, Walk, elements_count, walk_next
 
 
@@ -22,7 +22,7 @@ cdef bint open_stream(Call* c, Stream* s) noexcept nogil:
     if not stream_open(s, c, c.arguments[2]):
         return False
     if s.item == NULL:
-        say_error(c, b"ERR no such key")
+        reply_error(c, b"ERR no such key")
     return s.item != NULL
 
 
@@ -35,11 +35,11 @@ cdef uint64_t count_of(const Stream* s, RecordKey prefix) noexcept nogil:
     return records_count(s, &prefix)
 
 
-cdef void say_read(Call* c, const Group* group) noexcept nogil:
+cdef void reply_read(Call* c, const Group* group) noexcept nogil:
     if group.read < 0:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_integer(c, group.read)
+        reply_integer(c, group.read)
 
 
 # --------------------------------------------------------------------------------------------------------- in a few words
@@ -52,23 +52,23 @@ cdef void groups(Call* c) noexcept nogil:
     cdef Walk w
     if not open_stream(c, &s):
         return
-    say_array(c, records_count(&s, &prefix))
+    reply_array(c, records_count(&s, &prefix))
     records_seek(&s, &prefix, &w)
     while record_at(&w, &prefix, &element):
         memcpy(&group, element.value.bytes, sizeof(Group))
-        say_map(c, 6)
-        say_text(c, b"name")
-        say_bulk(c, name_in(&element))
-        say_text(c, b"consumers")
-        say_integer(c, <int64_t>count_of(&s, group_key(CONSUMER_RECORD, group.number)))
-        say_text(c, b"pending")
-        say_integer(c, <int64_t>count_of(&s, group_key(PENDING_RECORD, group.number)))
-        say_text(c, b"last-delivered-id")
-        say_id(c, group.last)
-        say_text(c, b"entries-read")
-        say_read(c, &group)
-        say_text(c, b"lag")
-        say_lag(c, &s, &group)
+        reply_map(c, 6)
+        reply_text(c, b"name")
+        reply_bulk(c, name_in(&element))
+        reply_text(c, b"consumers")
+        reply_integer(c, <int64_t>count_of(&s, group_key(CONSUMER_RECORD, group.number)))
+        reply_text(c, b"pending")
+        reply_integer(c, <int64_t>count_of(&s, group_key(PENDING_RECORD, group.number)))
+        reply_text(c, b"last-delivered-id")
+        reply_id(c, group.last)
+        reply_text(c, b"entries-read")
+        reply_read(c, &group)
+        reply_text(c, b"lag")
+        reply_lag(c, &s, &group)
         walk_next(&w)
 
 
@@ -87,26 +87,26 @@ cdef void consumers(Call* c) noexcept nogil:
             text, sizeof(text), b"NOGROUP No such consumer group '%.*s' for key name '%.*s'",
             <int>min(c.arguments[3].size, <uint32_t>200), c.arguments[3].bytes,
             <int>min(c.arguments[2].size, <uint32_t>200), c.arguments[2].bytes)
-        say_error(c, text)
+        reply_error(c, text)
         return
     prefix = group_key(CONSUMER_RECORD, group.number)
-    say_array(c, records_count(&s, &prefix))
+    reply_array(c, records_count(&s, &prefix))
     records_seek(&s, &prefix, &w)
     while record_at(&w, &prefix, &element):
         memcpy(&consumer, element.value.bytes, sizeof(Consumer))
-        say_map(c, 3)
-        say_text(c, b"name")
-        say_bulk(c, name_in(&element))
-        say_text(c, b"pending")
-        say_integer(c, <int64_t>held_by(&s, &group, &consumer))
-        say_text(c, b"idle")
-        say_integer(c, max(c.now_ms - consumer.seen_ms, <int64_t>0))
+        reply_map(c, 3)
+        reply_text(c, b"name")
+        reply_bulk(c, name_in(&element))
+        reply_text(c, b"pending")
+        reply_integer(c, <int64_t>held_by(&s, &group, &consumer))
+        reply_text(c, b"idle")
+        reply_integer(c, max(c.now_ms - consumer.seen_ms, <int64_t>0))
         walk_next(&w)
 
 
 # ------------------------------------------------------------------------------------------------------------ in full
 
-cdef void say_pending(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
+cdef void reply_pending(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
     """Of a group, with the consumers' names, or of one consumer."""
     cdef bint named = prefix.bytes[0] == PENDING_RECORD
     cdef uint64_t count = min(records_count(s, &prefix), <uint64_t>limit)
@@ -114,89 +114,89 @@ cdef void say_pending(Call* c, const Stream* s, const Group* group, RecordKey pr
     cdef RecordKey by_number
     cdef Pending pending
     cdef Walk w
-    say_array(c, count)
+    reply_array(c, count)
     records_seek(s, &prefix, &w)
     while count and record_at(&w, &prefix, &element):
         pending_find(s, group.number, id_in(&element), &pending)
-        say_array(c, 4 if named else 3)
-        say_id(c, id_in(&element))
+        reply_array(c, 4 if named else 3)
+        reply_id(c, id_in(&element))
         if named:
             by_number = consumer_key(NAME_RECORD, group.number, pending.consumer)
             record_find(s, &by_number, &name)
-            say_bulk(c, name.value)
-        say_integer(c, date_of_time(c, pending.delivered_ms))
-        say_integer(c, pending.deliveries)
+            reply_bulk(c, name.value)
+        reply_integer(c, date_of_time(c, pending.delivered_ms))
+        reply_integer(c, pending.deliveries)
         walk_next(&w)
         count -= 1
 
 
-cdef void say_consumers(Call* c, const Stream* s, const Group* group, int64_t limit) noexcept nogil:
+cdef void reply_consumers(Call* c, const Stream* s, const Group* group, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = group_key(CONSUMER_RECORD, group.number)
     cdef Consumer consumer
     cdef Element element
     cdef Walk w
-    say_array(c, records_count(s, &prefix))
+    reply_array(c, records_count(s, &prefix))
     records_seek(s, &prefix, &w)
     while record_at(&w, &prefix, &element):
         memcpy(&consumer, element.value.bytes, sizeof(Consumer))
-        say_map(c, 4)
-        say_text(c, b"name")
-        say_bulk(c, name_in(&element))
-        say_text(c, b"seen-time")
-        say_integer(c, date_of_time(c, consumer.seen_ms))
-        say_text(c, b"pel-count")
-        say_integer(c, <int64_t>held_by(s, group, &consumer))
-        say_text(c, b"pending")
-        say_pending(c, s, group, consumer_key(HELD_RECORD, group.number, consumer.number), limit)
+        reply_map(c, 4)
+        reply_text(c, b"name")
+        reply_bulk(c, name_in(&element))
+        reply_text(c, b"seen-time")
+        reply_integer(c, date_of_time(c, consumer.seen_ms))
+        reply_text(c, b"pel-count")
+        reply_integer(c, <int64_t>held_by(s, group, &consumer))
+        reply_text(c, b"pending")
+        reply_pending(c, s, group, consumer_key(HELD_RECORD, group.number, consumer.number), limit)
         walk_next(&w)
 
 
-cdef void say_groups(Call* c, const Stream* s, int64_t limit) noexcept nogil:
+cdef void reply_groups(Call* c, const Stream* s, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = kind_key(GROUP_RECORD)
     cdef Element element
     cdef Group group
     cdef Walk w
-    say_array(c, records_count(s, &prefix))
+    reply_array(c, records_count(s, &prefix))
     records_seek(s, &prefix, &w)
     while record_at(&w, &prefix, &element):
         memcpy(&group, element.value.bytes, sizeof(Group))
-        say_map(c, 7)
-        say_text(c, b"name")
-        say_bulk(c, name_in(&element))
-        say_text(c, b"last-delivered-id")
-        say_id(c, group.last)
-        say_text(c, b"entries-read")
-        say_read(c, &group)
-        say_text(c, b"lag")
-        say_lag(c, s, &group)
-        say_text(c, b"pel-count")
-        say_integer(c, <int64_t>count_of(s, group_key(PENDING_RECORD, group.number)))
-        say_text(c, b"pending")
-        say_pending(c, s, &group, group_key(PENDING_RECORD, group.number), limit)
-        say_text(c, b"consumers")
-        say_consumers(c, s, &group, limit)
+        reply_map(c, 7)
+        reply_text(c, b"name")
+        reply_bulk(c, name_in(&element))
+        reply_text(c, b"last-delivered-id")
+        reply_id(c, group.last)
+        reply_text(c, b"entries-read")
+        reply_read(c, &group)
+        reply_text(c, b"lag")
+        reply_lag(c, s, &group)
+        reply_text(c, b"pel-count")
+        reply_integer(c, <int64_t>count_of(s, group_key(PENDING_RECORD, group.number)))
+        reply_text(c, b"pending")
+        reply_pending(c, s, &group, group_key(PENDING_RECORD, group.number), limit)
+        reply_text(c, b"consumers")
+        reply_consumers(c, s, &group, limit)
         walk_next(&w)
 
 
-cdef void say_entries(Call* c, const Stream* s, int64_t limit) noexcept nogil:
+cdef void reply_entries(Call* c, const Stream* s, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = kind_key(ENTRY_RECORD)
     cdef uint64_t count = min(entries_count(s), <uint64_t>limit)
     cdef Element element
     cdef Walk w
-    say_array(c, count)
+    reply_array(c, count)
     records_seek(s, &prefix, &w)
     while count and record_at(&w, &prefix, &element):
-        say_entry(c, &element)
+        reply_entry(c, &element)
         walk_next(&w)
         count -= 1
 
 
-cdef void say_end(Call* c, const Stream* s, bint last) noexcept nogil:
+cdef void reply_entry_at_end(Call* c, const Stream* s, bint last) noexcept nogil:
     cdef Element element
     if entry_at_end(s, last, &element):
-        say_entry(c, &element)
+        reply_entry(c, &element)
     else:
-        say_nil(c)
+        reply_nil(c)
 
 
 cdef bint take_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
@@ -209,7 +209,7 @@ cdef bint take_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
         snprintf(
             text, sizeof(text), b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO HELP.",
             <int>c.arguments[1].size, c.arguments[1].bytes)
-        say_error(c, text)
+        reply_error(c, text)
         return False
     if c.count == 6 and not take_integer(c, c.arguments[5], limit):
         return False
@@ -225,37 +225,37 @@ cdef void stream(Call* c) noexcept nogil:
     cdef Stream s
     if not open_stream(c, &s) or not take_options(c, &full, &limit):
         return
-    say_map(c, 9 if full else 10)
-    say_text(c, b"length")
-    say_integer(c, <int64_t>entries_count(&s))
-    say_text(c, b"radix-tree-keys")
-    say_integer(c, <int64_t>elements_count(c.base, s.item))
-    say_text(c, b"radix-tree-nodes")
-    say_integer(c, <int64_t>elements_count(c.base, s.item))
-    say_text(c, b"last-generated-id")
-    say_id(c, s.head.last)
-    say_text(c, b"max-deleted-entry-id")
-    say_id(c, s.head.deleted)
-    say_text(c, b"entries-added")
-    say_integer(c, <int64_t>s.head.added)
-    say_text(c, b"recorded-first-entry-id")
-    say_id(c, id_in(&first) if entry_at_end(&s, False, &first) else id_of(0, 0))
+    reply_map(c, 9 if full else 10)
+    reply_text(c, b"length")
+    reply_integer(c, <int64_t>entries_count(&s))
+    reply_text(c, b"radix-tree-keys")
+    reply_integer(c, <int64_t>elements_count(c.base, s.item))
+    reply_text(c, b"radix-tree-nodes")
+    reply_integer(c, <int64_t>elements_count(c.base, s.item))
+    reply_text(c, b"last-generated-id")
+    reply_id(c, s.head.last)
+    reply_text(c, b"max-deleted-entry-id")
+    reply_id(c, s.head.deleted)
+    reply_text(c, b"entries-added")
+    reply_integer(c, <int64_t>s.head.added)
+    reply_text(c, b"recorded-first-entry-id")
+    reply_id(c, id_in(&first) if entry_at_end(&s, False, &first) else id_of(0, 0))
     if full:
-        say_text(c, b"entries")
-        say_entries(c, &s, limit)
-        say_text(c, b"groups")
-        say_groups(c, &s, limit)
+        reply_text(c, b"entries")
+        reply_entries(c, &s, limit)
+        reply_text(c, b"groups")
+        reply_groups(c, &s, limit)
     else:
-        say_text(c, b"groups")
-        say_integer(c, <int64_t>count_of(&s, kind_key(GROUP_RECORD)))
-        say_text(c, b"first-entry")
-        say_end(c, &s, False)
-        say_text(c, b"last-entry")
-        say_end(c, &s, True)
+        reply_text(c, b"groups")
+        reply_integer(c, <int64_t>count_of(&s, kind_key(GROUP_RECORD)))
+        reply_text(c, b"first-entry")
+        reply_entry_at_end(c, &s, False)
+        reply_text(c, b"last-entry")
+        reply_entry_at_end(c, &s, True)
 
 
 cdef void help_(Call* c) noexcept nogil:
-    say_help(c)
+    reply_help(c)
 
 
 declare(b"xinfo", NULL, -2, 0, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Describes streams.")

@@ -11,4 +11,4 @@ from tenure._redis.encodings.stream_records cimport Group, Id, Stream
 # -1: unknown.
 cdef int64_t entries_up_to(const Stream* s, Id id) noexcept nogil
 cdef void count_read(const Stream* s, Group* group, Id id) noexcept nogil       # the group gets the entry that comes next
-cdef void say_lag(Call* c, const Stream* s, const Group* group) noexcept nogil
+cdef void reply_lag(Call* c, const Stream* s, const Group* group) noexcept nogil

@@ -1,6 +1,6 @@
 """Computes a consumer group's read count and lag from the stream's counters."""
 
-from tenure._redis.call cimport say_integer, say_nil
+from tenure._redis.call cimport reply_integer, reply_nil
 from tenure._redis.encodings.stream_records cimport entries_count, entry_at_end, id_compare, id_in, id_is_zero
 from tenure._store.elements cimport Element
 
@@ -38,14 +38,14 @@ cdef void count_read(const Stream* s, Group* group, Id id) noexcept nogil:
         group.read = entries_up_to(s, id)
 
 
-cdef void say_lag(Call* c, const Stream* s, const Group* group) noexcept nogil:
+cdef void reply_lag(Call* c, const Stream* s, const Group* group) noexcept nogil:
     cdef int64_t read = group.read
     if s.head.added == 0:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     if read < 0 or deleted_behind(s, group.last):
         read = entries_up_to(s, group.last)
     if read < 0:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_integer(c, <int64_t>s.head.added - read)
+        reply_integer(c, <int64_t>s.head.added - read)

@@ -7,14 +7,14 @@ from libc.string cimport memcpy, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.blocked cimport noted, still_lacks, wait_for
 from tenure._redis.call cimport (
-    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, is_word, parse_integer, say_array,
-    say_array_around, say_bulk, say_error, say_map_around, say_nil_array, say_syntax, take_integer,
+    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, is_word, parse_integer,
+    reply_array, reply_array_around, reply_bulk, reply_error, reply_map_around, reply_nil_array, reply_syntax, take_integer,
 )
 from tenure._redis.commands.stream_progress cimport count_read
 from tenure._redis.encodings.stream_records cimport (
     ENTRY_RECORD, HELD_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_key, consumer_seen, entries_between,
     entry_at_end, entry_key, group_find, group_put, held_key, id_compare, id_in, id_of, id_step, kind_key, pending_find,
-    pending_put, record_at, record_find, records_below, records_count, records_seek, say_entry, say_id, stream_open,
+    pending_put, record_at, record_find, records_below, records_count, records_seek, reply_entry, reply_id, stream_open,
     stream_read, take_id,
 )
 from tenure._redis.table cimport declare
@@ -42,10 +42,10 @@ cdef struct Place:
 cdef bint take_timeout(Call* c, Key argument, Reading* r) noexcept nogil:
     r.waits = True
     if not parse_integer(argument, &r.timeout_ms):
-        say_error(c, b"ERR timeout is not an integer or out of range")
+        reply_error(c, b"ERR timeout is not an integer or out of range")
         return False
     if r.timeout_ms < 0:
-        say_error(c, b"ERR timeout is negative")
+        reply_error(c, b"ERR timeout is negative")
         return False
     return True
 
@@ -67,7 +67,7 @@ cdef bint take_streams(Call* c, uint32_t begin, Reading* r) noexcept nogil:
     snprintf(
         text, sizeof(text), b"ERR Unbalanced XREAD list of streams: for each stream key an ID or '%c' must be specified.",
         <int>(c">" if r.by_group else c"$"))
-    say_error(c, text)
+    reply_error(c, text)
     return False
 
 
@@ -93,35 +93,35 @@ cdef bint take_reading(Call* c, bint by_group, Reading* r) noexcept nogil:
                 return False
         elif is_word(word, b"group") and left >= 2:
             if not by_group:
-                say_error(c, b"ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
+                reply_error(c, b"ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
                 return False
             r.group = c.arguments[i + 1]
             r.consumer = c.arguments[i + 2]
             i += 2
         elif is_word(word, b"noack"):
             if not by_group:
-                say_error(c, b"ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
+                reply_error(c, b"ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
                 return False
             r.forgets = True
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     if r.keys == 0:
-        say_syntax(c)
+        reply_syntax(c)
     elif by_group and r.group.bytes == NULL:
-        say_error(c, b"ERR Missing GROUP option for XREADGROUP")
+        reply_error(c, b"ERR Missing GROUP option for XREADGROUP")
     else:
         return True
     return False
 
 
-cdef void say_no_group(Call* c, Key key, Key group) noexcept nogil:
+cdef void reply_no_group(Call* c, Key key, Key group) noexcept nogil:
     cdef char text[512]
     snprintf(
         text, sizeof(text), b"NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
         <int>min(key.size, <uint32_t>200), key.bytes, <int>min(group.size, <uint32_t>200), group.bytes)
-    say_error(c, text)
+    reply_error(c, text)
 
 
 cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexcept nogil:
@@ -132,20 +132,20 @@ cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexce
     if not stream_read(&s, c, c.arguments[r.keys + i]):
         return False
     if r.by_group and not group_find(&s, r.group, &group):
-        say_no_group(c, s.key, r.group)
+        reply_no_group(c, s.key, r.group)
         return False
     if text.size == 1 and text.bytes[0] == c"$":
         if r.by_group:
-            say_error(c, b"ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
-                         b"consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
-                         b"return an empty result set.")
+            reply_error(c, b"ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
+                        b"consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
+                        b"return an empty result set.")
             return False
         place.behind = s.head.last
         return True
     if text.size == 1 and text.bytes[0] == c">":
         if not r.by_group:
-            say_error(c, b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> "
-                         b"option.")
+            reply_error(c, b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> "
+                        b"option.")
             return False
         place.fresh = True
         return True
@@ -159,22 +159,22 @@ cdef bint has_more(const Stream* s, Id behind) noexcept nogil:
     return entry_at_end(s, True, &last) and id_compare(id_in(&last), behind) > 0
 
 
-cdef void say_stream(Call* c, Key key) noexcept nogil:
+cdef void reply_stream(Call* c, Key key) noexcept nogil:
     """Begin a stream's part of the reply. Its entries follow."""
     if c.protocol != 3:
-        say_array(c, 2)
-    say_bulk(c, key)
+        reply_array(c, 2)
+    reply_bulk(c, key)
 
 
-cdef void say_new(const Stream* s, Id first, uint64_t limit) noexcept nogil:
+cdef void reply_new(const Stream* s, Id first, uint64_t limit) noexcept nogil:
     cdef RecordKey prefix = kind_key(ENTRY_RECORD), key = entry_key(first)
     cdef uint64_t count = min(entries_between(s, first, id_of(UINT64_MAX, UINT64_MAX)), limit)
     cdef Element element
     cdef Walk w
-    say_array(s.call, count)
+    reply_array(s.call, count)
     records_seek(s, &key, &w)
     while count and record_at(&w, &prefix, &element):
-        say_entry(s.call, &element)
+        reply_entry(s.call, &element)
         walk_next(&w)
         count -= 1
 
@@ -192,12 +192,12 @@ cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const Readi
     pending.deliveries = 1
     id_step(&id, False)
     count = min(entries_between(s, id, id_of(UINT64_MAX, UINT64_MAX)), r.limit)
-    say_array(s.call, count)
+    reply_array(s.call, count)
     while count:
         key = entry_key(id)
         records_seek(s, &key, &w)
         record_at(&w, &prefix, &element)
-        say_entry(s.call, &element)
+        reply_entry(s.call, &element)
         group.last = id = id_in(&element)
         count_read(s, group, id)
         if not r.forgets and not pending_put(s, group.number, id, &pending):
@@ -207,7 +207,7 @@ cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const Readi
     return group_put(s, r.group, group)
 
 
-cdef bint say_held(Stream* s, const Group* group, const Consumer* consumer, Id first, uint64_t limit) noexcept nogil:
+cdef bint reply_held(Stream* s, const Group* group, const Consumer* consumer, Id first, uint64_t limit) noexcept nogil:
     """Reply with a consumer's pending entries, which counts as another delivery."""
     cdef RecordKey held = consumer_key(HELD_RECORD, group.number, consumer.number), key = held_key(
         group.number, consumer.number, first)
@@ -216,23 +216,23 @@ cdef bint say_held(Stream* s, const Group* group, const Consumer* consumer, Id f
     cdef Element element
     cdef Walk w
     cdef Id id
-    say_array(s.call, count)
+    reply_array(s.call, count)
     while count:
         records_seek(s, &key, &w)
         record_at(&w, &held, &element)
         id = id_in(&element)
         key = entry_key(id)
         if record_find(s, &key, &element):
-            say_entry(s.call, &element)
+            reply_entry(s.call, &element)
             pending_find(s, group.number, id, &pending)
             pending.delivered_ms = s.call.now_ms
             pending.deliveries += 1
             if not pending_put(s, group.number, id, &pending):
                 return False
         else:
-            say_array(s.call, 2)
-            say_id(s.call, id)
-            say_nil_array(s.call)
+            reply_array(s.call, 2)
+            reply_id(s.call, id)
+            reply_nil_array(s.call)
         id_step(&id, False)
         key = held_key(group.number, consumer.number, id)
         count -= 1
@@ -249,13 +249,13 @@ cdef bint read_for_group(Call* c, const Reading* r, const Place* place, Key key,
     if place.fresh and not has_more(&s, group.last):
         return True
     served[0] += 1
-    say_stream(c, key)
+    reply_stream(c, key)
     if not consumer_seen(&s, r.group, &group, r.consumer, &consumer):
         return False
     if place.fresh:
         return deliver(&s, &group, &consumer, r)
     id_step(&first, False)
-    return say_held(&s, &group, &consumer, first, r.limit)
+    return reply_held(&s, &group, &consumer, first, r.limit)
 
 
 cdef void read_stream(Call* c, const Reading* r, const Place* place, Key key, uint64_t* served) noexcept nogil:
@@ -266,9 +266,9 @@ cdef void read_stream(Call* c, const Reading* r, const Place* place, Key key, ui
     stream_open(&s, c, key)
     if has_more(&s, place.behind):
         served[0] += 1
-        say_stream(c, key)
+        reply_stream(c, key)
         id_step(&first, False)
-        say_new(&s, first, r.limit)
+        reply_new(&s, first, r.limit)
 
 
 cdef void wait(Call* c, const Reading* r, const Vec[Place]* places) noexcept nogil:
@@ -277,7 +277,7 @@ cdef void wait(Call* c, const Reading* r, const Vec[Place]* places) noexcept nog
     note.bytes = <const char*>places.data
     note.size = <uint32_t>(places.size * sizeof(Place))
     if not r.waits or not wait_for(c, c.arguments + r.keys, r.streams, r.timeout_ms, r.by_group, note):
-        say_nil_array(c)
+        reply_nil_array(c)
 
 
 cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nogil:
@@ -294,9 +294,9 @@ cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nog
     if served == 0:
         wait(c, r, places)
     elif c.protocol == 3:
-        say_map_around(c, begin, served)
+        reply_map_around(c, begin, served)
     else:
-        say_array_around(c, begin, served)
+        reply_array_around(c, begin, served)
 
 
 cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
@@ -304,11 +304,11 @@ cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
     cdef Group group
     cdef Stream s
     if still_lacks(c, key, TYPE_STREAM):
-        say_error(c, b"UNBLOCKED the stream key no longer exists")
+        reply_error(c, b"UNBLOCKED the stream key no longer exists")
         return False
     stream_open(&s, c, key)
     if not group_find(&s, r.group, &group):
-        say_error(c, b"NOGROUP the consumer group this client was blocked on no longer exists")
+        reply_error(c, b"NOGROUP the consumer group this client was blocked on no longer exists")
         return False
     return True
 

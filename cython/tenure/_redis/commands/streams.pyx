@@ -6,13 +6,13 @@ from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, date_of_time, is_word, say_array, say_error,
-    say_integer, say_nil, say_nil_array, say_ok, say_syntax, say_wrong_arity, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, date_of_time, is_word, reply_array,
+    reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, take_integer,
 )
 from tenure._redis.encodings.stream_records cimport (
     ENTRY_RECORD, Id, RecordKey, Stream, entries_between, entries_count, entry_at_end, entry_key, entry_put, head_put,
     id_compare, id_in, id_is_zero, id_of, id_step, kind_key, parse_id, record_at, record_drop, record_find, records_below,
-    say_entry, say_id, stream_open, take_bound, take_id,
+    reply_entry, reply_id, stream_open, take_bound, take_id,
 )
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
@@ -42,7 +42,7 @@ cdef bint take_trim(Call* c, uint32_t* at, Trim* trim) noexcept nogil:
     cdef bint by_length = is_word(c.arguments[at[0]], b"maxlen")
     cdef Key next = c.arguments[at[0] + 1]
     if trim.by != BY_NOTHING:
-        say_error(c, b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
+        reply_error(c, b"ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
         return False
     at[0] += 1
     trim.roughly = False
@@ -55,7 +55,7 @@ cdef bint take_trim(Call* c, uint32_t* at, Trim* trim) noexcept nogil:
     if not take_integer(c, c.arguments[at[0]], &trim.length):
         return False
     if trim.length < 0:
-        say_error(c, b"ERR The MAXLEN argument must be >= 0.")
+        reply_error(c, b"ERR The MAXLEN argument must be >= 0.")
         return False
     return True
 
@@ -65,17 +65,17 @@ cdef bint take_limit(Call* c, Key argument, Trim* trim) noexcept nogil:
     if not take_integer(c, argument, &trim.limit):
         return False
     if trim.limit < 0:
-        say_error(c, b"ERR The LIMIT argument must be >= 0.")
+        reply_error(c, b"ERR The LIMIT argument must be >= 0.")
         return False
     return True
 
 
 cdef bint trim_fits(Call* c, Trim* trim) noexcept nogil:
     if trim.limit and trim.by == BY_NOTHING:
-        say_error(c, b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+        reply_error(c, b"ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
         return False
     if trim.limited and not trim.roughly:
-        say_error(c, b"ERR syntax error, LIMIT cannot be used without the special ~ option")
+        reply_error(c, b"ERR syntax error, LIMIT cannot be used without the special ~ option")
         return False
     if trim.roughly and not trim.limited:
         trim.limit = TRIMMED_AT_ONCE
@@ -116,13 +116,13 @@ cdef void xtrim(Call* c) noexcept nogil:
             if not take_limit(c, c.arguments[i], &trim):
                 return
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return
         i += 1
     if trim.by == BY_NOTHING and not trim.limit:
-        say_error(c, b"ERR syntax error, XTRIM must be called with a trimming strategy")
+        reply_error(c, b"ERR syntax error, XTRIM must be called with a trimming strategy")
     elif trim_fits(c, &trim) and stream_open(&s, c, c.arguments[1]):
-        say_integer(c, trimmed(&s, &trim))
+        reply_integer(c, trimmed(&s, &trim))
 
 
 # -------------------------------------------------------------------------------------------------------------- adding
@@ -192,21 +192,21 @@ cdef void xadd(Call* c) noexcept nogil:
     if at == 0:
         return
     if c.count < at + 3 or (c.count - at) % 2 == 0:
-        say_wrong_arity(c)
+        reply_wrong_arity(c)
         return
     if a.chosen and not a.any_sequence and id_is_zero(a.id):
-        say_error(c, b"ERR The ID specified in XADD must be greater than 0-0")
+        reply_error(c, b"ERR The ID specified in XADD must be greater than 0-0")
         return
     if not stream_open(&s, c, c.arguments[1]):
         return
     if s.item == NULL and a.only_there:
-        say_nil(c)
+        reply_nil(c)
         return
     if s.head.last.ms == UINT64_MAX and s.head.last.sequence == UINT64_MAX:
-        say_error(c, b"ERR The stream has exhausted the last possible ID, unable to add more items")
+        reply_error(c, b"ERR The stream has exhausted the last possible ID, unable to add more items")
         return
     if not choose_id(&s, &a, &id):
-        say_error(c, b"ERR The ID specified in XADD is equal or smaller than the target stream top item")
+        reply_error(c, b"ERR The ID specified in XADD is equal or smaller than the target stream top item")
         return
     s.head.last = id
     s.head.added += 1
@@ -214,7 +214,7 @@ cdef void xadd(Call* c) noexcept nogil:
         announce_changes(c, b"xadd")
         trimmed(&s, &a.trim)
         announce_changes(c, b"xtrim")
-        say_id(c, id)
+        reply_id(c, id)
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
@@ -222,10 +222,10 @@ cdef void xadd(Call* c) noexcept nogil:
 cdef void xlen(Call* c) noexcept nogil:
     cdef Stream s
     if stream_open(&s, c, c.arguments[1]):
-        say_integer(c, <int64_t>entries_count(&s))
+        reply_integer(c, <int64_t>entries_count(&s))
 
 
-cdef void say_range(Call* c, bint backward) noexcept nogil:
+cdef void reply_range(Call* c, bint backward) noexcept nogil:
     cdef RecordKey prefix = kind_key(ENTRY_RECORD), key
     cdef int64_t limit = INT64_MAX
     cdef uint64_t count, before
@@ -241,17 +241,17 @@ cdef void say_range(Call* c, bint backward) noexcept nogil:
         return
     for i in range(4, c.count, 2):
         if not is_word(c.arguments[i], b"count") or i + 1 == c.count:
-            say_syntax(c)
+            reply_syntax(c)
             return
         if not take_integer(c, c.arguments[i + 1], &limit):
             return
     if not stream_open(&s, c, c.arguments[1]):
         return
     if s.item != NULL and limit <= 0:
-        say_nil_array(c)
+        reply_nil_array(c)
         return
     count = min(entries_between(&s, first, last), <uint64_t>limit) if s.item != NULL else 0
-    say_array(c, count)
+    reply_array(c, count)
     if count:
         key = entry_key(last if backward else first)
         before = records_below(&s, &key)
@@ -259,7 +259,7 @@ cdef void say_range(Call* c, bint backward) noexcept nogil:
             before -= 1
         walk_select(&w, c.base, s.item, before)
     while count and record_at(&w, &prefix, &element):
-        say_entry(c, &element)
+        reply_entry(c, &element)
         if backward:
             walk_back(&w)
         else:
@@ -268,11 +268,11 @@ cdef void say_range(Call* c, bint backward) noexcept nogil:
 
 
 cdef void xrange_(Call* c) noexcept nogil:
-    say_range(c, False)
+    reply_range(c, False)
 
 
 cdef void xrevrange(Call* c) noexcept nogil:
-    say_range(c, True)
+    reply_range(c, True)
 
 
 # ----------------------------------------------------------------------------------------------------- single entries
@@ -287,7 +287,7 @@ cdef void xdel(Call* c) noexcept nogil:
     if not stream_open(&s, c, c.arguments[1]):
         return
     if s.item == NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
         return
     for i in range(2, c.count):
         if not take_id(c, c.arguments[i], &id):
@@ -302,7 +302,7 @@ cdef void xdel(Call* c) noexcept nogil:
             if id_compare(id, s.head.deleted) > 0:
                 s.head.deleted = id
     if gone == 0 or head_put(&s):
-        say_integer(c, gone)
+        reply_integer(c, gone)
 
 
 cdef struct Setting:
@@ -322,16 +322,16 @@ cdef bint take_setting(Call* c, Setting* to) noexcept nogil:
             if not take_integer(c, c.arguments[i + 1], &to.added):
                 return False
             if to.added < 0:
-                say_error(c, b"ERR entries_added must be positive")
+                reply_error(c, b"ERR entries_added must be positive")
                 return False
         elif is_word(c.arguments[i], b"maxdeletedid") and i + 1 < c.count:
             if not take_id(c, c.arguments[i + 1], &to.deleted):
                 return False
             if id_compare(to.last, to.deleted) < 0:
-                say_error(c, b"ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
+                reply_error(c, b"ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
                 return False
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 2
     return True
@@ -344,13 +344,13 @@ cdef void xsetid(Call* c) noexcept nogil:
     if not take_setting(c, &to) or not stream_open(&s, c, c.arguments[1]):
         return
     if s.item == NULL:
-        say_error(c, b"ERR no such key")
+        reply_error(c, b"ERR no such key")
     elif entry_at_end(&s, True, &element) and id_compare(to.last, id_in(&element)) < 0:
-        say_error(c, b"ERR The ID specified in XSETID is smaller than the target stream top item")
+        reply_error(c, b"ERR The ID specified in XSETID is smaller than the target stream top item")
     elif to.added >= 0 and <uint64_t>to.added < entries_count(&s):
-        say_error(c, b"ERR The entries_added specified in XSETID is smaller than the target stream length")
+        reply_error(c, b"ERR The entries_added specified in XSETID is smaller than the target stream length")
     elif id_compare(to.last, s.head.deleted) < 0:
-        say_error(c, b"ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
+        reply_error(c, b"ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
     else:
         s.head.last = to.last
         if to.added >= 0:
@@ -358,7 +358,7 @@ cdef void xsetid(Call* c) noexcept nogil:
         if not id_is_zero(to.deleted):
             s.head.deleted = to.deleted
         if head_put(&s):
-            say_ok(c)
+            reply_ok(c)
 
 
 declare(b"xadd", xadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0",

@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, changed, find_key, find_typed, is_word,
-    parse_integer, peek_key, read_typed, say_array, say_bulk, say_error, say_integer, say_nil, say_not_an_integer, say_ok,
-    say_syntax, say_wrong_arity, spell_integer, string_of, take_integer,
+    parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
+    reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, spell_integer, string_of, take_integer,
 )
 from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, ExpiryWord, expire_at, expiry_word, take_end
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
@@ -26,9 +26,9 @@ cdef bint get_typed(Call* c, Key key) noexcept nogil:
     if refused:
         return False
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
     else:
-        say_bulk(c, string_of(c, item))
+        reply_bulk(c, string_of(c, item))
     return True
 
 
@@ -72,7 +72,7 @@ cdef bint take_options(Call* c, uint32_t i, bint sets, Options* o) noexcept nogi
             i += 1
             o.end_at = i
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     return True
@@ -89,13 +89,13 @@ cdef void set_(Call* c) noexcept nogil:
     if refused:
         return
     if o.get and item != NULL:
-        say_bulk(c, string_of(c, item))
+        reply_bulk(c, string_of(c, item))
     elif o.get:
-        say_nil(c)
+        reply_nil(c)
     if (o.nx and item != NULL) or (o.xx and item == NULL) or (
             o.equal_at and (item == NULL or not keys_equal(string_of(c, item), c.arguments[o.equal_at]))):
         if not o.get:
-            say_nil(c)
+            reply_nil(c)
         return
     if o.keep and item != NULL:
         end_ms = end_of(item)
@@ -104,14 +104,14 @@ cdef void set_(Call* c) noexcept nogil:
     if o.keep and item != NULL:
         announce(c, NOTIFY_STRING, b"set", c.database, c.arguments[1])      # without `expire`
     if not o.get:
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void set_for(Call* c, ExpiryWord word) noexcept nogil:
     cdef int64_t end_ms
     if take_end(c, word, c.arguments[2], &end_ms) and changed(
             c, put_string(&c.store.head, c.database, c.arguments[1], end_ms, c.arguments[3])):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void setex(Call* c) noexcept nogil:
@@ -124,9 +124,9 @@ cdef void psetex(Call* c) noexcept nogil:
 
 cdef void setnx(Call* c) noexcept nogil:
     if find_key(c, c.arguments[1]) != NULL:
-        say_integer(c, 0)
+        reply_integer(c, 0)
     elif changed(c, put_string(&c.store.head, c.database, c.arguments[1], NEVER, c.arguments[2])):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void getset(Call* c) noexcept nogil:
@@ -150,11 +150,11 @@ cdef void getex(Call* c) noexcept nogil:
     if refused:
         return
     if item == NULL:
-        say_nil(c)
+        reply_nil(c)
         return
     if o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms):
         return
-    say_bulk(c, string_of(c, item))
+    reply_bulk(c, string_of(c, item))
     if o.ends == EXPIRY_NONE:
         if o.persist and end_of(item) != NEVER and changed(c, set_end(&c.store.head, c.database, c.arguments[1], NEVER)):
             announce(c, NOTIFY_GENERIC, b"persist", c.database, c.arguments[1])
@@ -165,19 +165,19 @@ cdef void getex(Call* c) noexcept nogil:
 cdef void mget(Call* c) noexcept nogil:
     cdef Item* item
     cdef uint32_t i
-    say_array(c, c.count - 1)
+    reply_array(c, c.count - 1)
     for i in range(1, c.count):
         item = find_key(c, c.arguments[i])
         if item == NULL or item.type != TYPE_STRING:
-            say_nil(c)
+            reply_nil(c)
         else:
-            say_bulk(c, string_of(c, item))
+            reply_bulk(c, string_of(c, item))
 
 
 cdef bint pairs_fit(Call* c) noexcept nogil:
     if c.count % 2:
         return True
-    say_wrong_arity(c)
+    reply_wrong_arity(c)
     return False
 
 
@@ -191,7 +191,7 @@ cdef bint put_pairs(Call* c) noexcept nogil:
 
 cdef void mset(Call* c) noexcept nogil:
     if pairs_fit(c) and put_pairs(c):
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void msetnx(Call* c) noexcept nogil:
@@ -200,10 +200,10 @@ cdef void msetnx(Call* c) noexcept nogil:
         return
     for i in range(1, c.count, 2):
         if find_key(c, c.arguments[i]) != NULL:
-            say_integer(c, 0)
+            reply_integer(c, 0)
             return
     if put_pairs(c):
-        say_integer(c, 1)
+        reply_integer(c, 1)
 
 
 cdef void append(Call* c) noexcept nogil:
@@ -211,14 +211,14 @@ cdef void append(Call* c) noexcept nogil:
     cdef Item* item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     cdef uint64_t size = string_of(c, item).size
     if not refused and changed(c, splice_string(&c.store.head, c.database, c.arguments[1], size, 0, c.arguments[2])):
-        say_integer(c, <int64_t>(size + c.arguments[2].size))
+        reply_integer(c, <int64_t>(size + c.arguments[2].size))
 
 
 cdef void strlen_(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if not refused:
-        say_integer(c, string_of(c, item).size)
+        reply_integer(c, string_of(c, item).size)
 
 
 cdef void getrange(Call* c) noexcept nogil:
@@ -238,7 +238,7 @@ cdef void getrange(Call* c) noexcept nogil:
         end = min(max(end + size if end < 0 else end, <int64_t>0), size - 1)
         value.size = <uint32_t>(end - begin + 1) if begin <= end and size else 0
         value.bytes += begin if value.size else 0
-    say_bulk(c, value)
+    reply_bulk(c, value)
 
 
 cdef void setrange(Call* c) noexcept nogil:
@@ -250,17 +250,17 @@ cdef void setrange(Call* c) noexcept nogil:
     if not take_integer(c, c.arguments[2], &at):
         return
     if at < 0:
-        say_error(c, b"ERR offset is out of range")
+        reply_error(c, b"ERR offset is out of range")
         return
     item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if refused:
         return
     size = string_of(c, item).size
     if bytes.size == 0:
-        say_integer(c, <int64_t>size)
+        reply_integer(c, <int64_t>size)
     elif changed(
             c, splice_string(&c.store.head, c.database, c.arguments[1], <uint64_t>at, bytes.size, bytes)):
-        say_integer(c, <int64_t>max(size, <uint64_t>at + bytes.size))
+        reply_integer(c, <int64_t>max(size, <uint64_t>at + bytes.size))
 
 
 # ------------------------------------------------------------------------------------------------------------ numbers
@@ -275,10 +275,10 @@ cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) 
     if refused:
         return False
     if item != NULL and not parse_integer(string_of(c, item), &value):
-        say_not_an_integer(c)
+        reply_not_an_integer(c)
         return False
     if (by < 0 and value < INT64_MIN - by) or (by > 0 and value > INT64_MAX - by):
-        say_error(c, b"ERR increment or decrement would overflow")
+        reply_error(c, b"ERR increment or decrement would overflow")
         return False
     total[0] = value + by
     if item != NULL and end_of(item) != NEVER:
@@ -291,7 +291,7 @@ cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) 
 cdef void add(Call* c, int64_t by) noexcept nogil:
     cdef int64_t total = 0, end_ms = NEVER
     if add_to(c, c.arguments[1], by, &total, &end_ms):
-        say_integer(c, total)
+        reply_integer(c, total)
 
 
 cdef void count_with_ttl(Call* c) noexcept nogil:
@@ -299,16 +299,16 @@ cdef void count_with_ttl(Call* c) noexcept nogil:
     cdef int64_t by = 0, total = 0, end_ms = NEVER
     cdef uint32_t i
     if c.count % 3 != 1:
-        say_wrong_arity(c)
+        reply_wrong_arity(c)
         return
-    say_array(c, c.count // 3)
+    reply_array(c, c.count // 3)
     for i in range(1, c.count, 3):
         if not take_integer(c, c.arguments[i + 1], &by) or not take_end(c, EXPIRY_PX, c.arguments[i + 2], &end_ms):
             continue
         if add_to(c, c.arguments[i], by, &total, &end_ms):
-            say_array(c, 2)
-            say_integer(c, total)
-            say_integer(c, end_ms - c.now_ms)
+            reply_array(c, 2)
+            reply_integer(c, total)
+            reply_integer(c, end_ms - c.now_ms)
         elif c.full:
             return
 
@@ -332,7 +332,7 @@ cdef void decrby(Call* c) noexcept nogil:
     if not take_integer(c, c.arguments[2], &by):
         return
     if by == INT64_MIN:
-        say_error(c, b"ERR decrement would overflow")
+        reply_error(c, b"ERR decrement would overflow")
     else:
         add(c, -by)
 
@@ -348,12 +348,12 @@ cdef void incrbyfloat(Call* c) noexcept nogil:
     size = 0 if item != NULL and value.size == 0 else add_floats(
         value.bytes, value.size, c.arguments[2].bytes, c.arguments[2].size, text)
     if size <= 0:
-        say_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR increment would produce NaN or Infinity")
+        reply_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR increment would produce NaN or Infinity")
         return
     spelled.bytes = text
     spelled.size = <uint32_t>size
     if changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_of(item) if item != NULL else NEVER, spelled)):
-        say_bulk(c, spelled)
+        reply_bulk(c, spelled)
 
 
 declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.0.0", b"Appends to a string.")

@@ -6,8 +6,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_READ, GROUP_STRING, Call, find_key, is_word, say_array, say_bulk, say_error, say_integer, say_map, say_syntax,
-    say_text, string_of, take_integer,
+    FLAG_READ, GROUP_STRING, Call, find_key, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_map,
+    reply_syntax, reply_text, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport TYPE_STRING
@@ -44,11 +44,11 @@ cdef bint take_options(Call* c, Options* o) noexcept nogil:
             if not take_integer(c, c.arguments[i], &o.least):
                 return False
         else:
-            say_syntax(c)
+            reply_syntax(c)
             return False
         i += 1
     if o.ranges and o.length:
-        say_error(c, b"ERR If you want both the length and indexes, please just use IDX.")
+        reply_error(c, b"ERR If you want both the length and indexes, please just use IDX.")
         return False
     return True
 
@@ -89,31 +89,31 @@ cdef bint trace(const uint32_t* table, Key a, Key b, Vec[Run]* runs) noexcept no
     return True
 
 
-cdef void say_span(Call* c, uint32_t begin, uint32_t size) noexcept nogil:
-    say_array(c, 2)
-    say_integer(c, begin)
-    say_integer(c, <int64_t>begin + size - 1)
+cdef void reply_span(Call* c, uint32_t begin, uint32_t size) noexcept nogil:
+    reply_array(c, 2)
+    reply_integer(c, begin)
+    reply_integer(c, <int64_t>begin + size - 1)
 
 
-cdef void say_ranges(Call* c, const Options* o, const Vec[Run]* runs, uint32_t length) noexcept nogil:
+cdef void reply_ranges(Call* c, const Options* o, const Vec[Run]* runs, uint32_t length) noexcept nogil:
     cdef uint64_t count = 0, i
     for i in range(runs.size):
         count += runs.data[i].size >= o.least
-    say_map(c, 2)
-    say_text(c, b"matches")
-    say_array(c, count)
+    reply_map(c, 2)
+    reply_text(c, b"matches")
+    reply_array(c, count)
     for i in range(runs.size):
         if runs.data[i].size >= o.least:
-            say_array(c, 3 if o.sizes else 2)
-            say_span(c, runs.data[i].a, runs.data[i].size)
-            say_span(c, runs.data[i].b, runs.data[i].size)
+            reply_array(c, 3 if o.sizes else 2)
+            reply_span(c, runs.data[i].a, runs.data[i].size)
+            reply_span(c, runs.data[i].b, runs.data[i].size)
             if o.sizes:
-                say_integer(c, runs.data[i].size)
-    say_text(c, b"len")
-    say_integer(c, length)
+                reply_integer(c, runs.data[i].size)
+    reply_text(c, b"len")
+    reply_integer(c, length)
 
 
-cdef void say_common(Call* c, Key a, const Vec[Run]* runs, uint32_t length) noexcept nogil:
+cdef void reply_common(Call* c, Key a, const Vec[Run]* runs, uint32_t length) noexcept nogil:
     cdef char* text = <char*>malloc(<size_t>length + 1)
     cdef Key common
     cdef uint64_t i
@@ -127,7 +127,7 @@ cdef void say_common(Call* c, Key a, const Vec[Run]* runs, uint32_t length) noex
             text[at + k] = a.bytes[runs.data[i].a + k]
     common.bytes = text
     common.size = length
-    say_bulk(c, common)
+    reply_bulk(c, common)
     free(text)
 
 
@@ -141,7 +141,7 @@ cdef void lcs(Call* c) noexcept nogil:
     cdef uint32_t length
     cdef uint32_t* table
     if (one != NULL and one.type != TYPE_STRING) or (other != NULL and other.type != TYPE_STRING):
-        say_error(c, b"ERR The specified keys must contain string values")
+        reply_error(c, b"ERR The specified keys must contain string values")
         return
     if not take_options(c, &o):
         return
@@ -150,19 +150,19 @@ cdef void lcs(Call* c) noexcept nogil:
     cells = (<uint64_t>a.size + 1) * (<uint64_t>b.size + 1)
     table = <uint32_t*>calloc(cells, sizeof(uint32_t)) if cells <= MOST_CELLS else NULL
     if table == NULL:
-        say_error(c, b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+        reply_error(c, b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         return
     fill(table, a, b)
     length = table[cells - 1]
     memset(&runs, 0, sizeof(runs))
     if o.length:
-        say_integer(c, length)
+        reply_integer(c, length)
     elif not trace(table, a, b, &runs):
         c.lost = True
     elif o.ranges:
-        say_ranges(c, &o, &runs, length)
+        reply_ranges(c, &o, &runs, length)
     else:
-        say_common(c, a, &runs, length)
+        reply_common(c, a, &runs, length)
     runs.release()
     free(table)
 

@@ -6,11 +6,11 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_array, reply_bulk, reply_map, reply_nil, reply_set, reply_simple, resp_integer
+from tenure._net.resp cimport emit_array, emit_bulk, emit_map, emit_nil, emit_set, emit_simple, resp_integer
 from tenure._redis.call cimport Command
 from tenure._redis.connections.authentication cimport default_needs_password
 from tenure._redis.connections.replies cimport begin_atomic_write
-from tenure._redis.connections.say cimport bulk_text, error, put_text
+from tenure._redis.connections.wording cimport bulk_text, error, put_text
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
 from tenure._redis.users.users cimport (
@@ -72,7 +72,7 @@ cdef inline Key text_in(const Vec[char]* lines) noexcept nogil:
 cdef bint acl_whoami(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if c.user == NULL:
         return bulk_text(&c.output, b"default")
-    return reply_bulk(&c.output, c.user.name.bytes, c.user.name.size)
+    return emit_bulk(&c.output, c.user.name.bytes, c.user.name.size)
 
 
 cdef bint tell_lines(ClientSide* s, Client* c, bint names) noexcept nogil:
@@ -85,12 +85,12 @@ cdef bint tell_lines(ClientSide* s, Client* c, bint names) noexcept nogil:
     text = text_in(&lines)
     while next_line(&text, &line):
         found += 1
-    enough = enough and reply_array(&c.output, found)
+    enough = enough and emit_array(&c.output, found)
     text = text_in(&lines)
     while next_line(&text, &line):
         if names:
             line = name_in(line)
-        enough = enough and reply_bulk(&c.output, line.bytes, line.size)
+        enough = enough and emit_bulk(&c.output, line.bytes, line.size)
     lines.release()
     return enough
 
@@ -136,7 +136,7 @@ cdef bint tell_words(Vec[char]* out, const User* u, const char* marks) noexcept 
                 text.size += 1
             memcpy(text.data + text.size, word.bytes, word.size)
             text.size += word.size
-    enough = enough and reply_bulk(out, text.data, text.size)
+    enough = enough and emit_bulk(out, text.data, text.size)
     text.release()
     return enough
 
@@ -149,32 +149,32 @@ cdef bint acl_getuser(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     memset(&u, 0, sizeof(u))
     if read_user(s, arguments[2], &u, &enough):
         enough = (
-            reply_map(out, 6, c.protocol) and bulk_text(out, b"flags")
-            and reply_set(out, 2 if u.without_password else 1, c.protocol) and bulk_text(out, b"on" if u.on else b"off")
+            emit_map(out, 6, c.protocol) and bulk_text(out, b"flags")
+            and emit_set(out, 2 if u.without_password else 1, c.protocol) and bulk_text(out, b"on" if u.on else b"off")
             and (not u.without_password or bulk_text(out, b"nopass"))
-            and bulk_text(out, b"passwords") and reply_array(out, u.passwords.size)
+            and bulk_text(out, b"passwords") and emit_array(out, u.passwords.size)
         )
         for i in range(u.passwords.size):
-            enough = enough and reply_bulk(out, u.passwords.data[i].bytes, u.passwords.data[i].size)
+            enough = enough and emit_bulk(out, u.passwords.data[i].bytes, u.passwords.data[i].size)
         enough = (
             enough and bulk_text(out, b"commands") and tell_words(out, &u, b"+-")
             and bulk_text(out, b"keys") and tell_words(out, &u, b"~~")
             and bulk_text(out, b"channels") and tell_words(out, &u, b"&&")
-            and bulk_text(out, b"selectors") and reply_array(out, 0)
+            and bulk_text(out, b"selectors") and emit_array(out, 0)
         )
     elif enough:
-        enough = reply_nil(out, c.protocol)
+        enough = emit_nil(out, c.protocol)
     user_release(&u)
     return enough
 
 
-cdef bint say_judged(
+cdef bint reply_judged(
         Client* c, const User* u, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef char text[256]
     cdef uint32_t at
     cdef Refusal why = user_may(u, command, arguments, count, &at)
     if why == ALLOWED:
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     if why == REFUSED_COMMAND:
         snprintf(text, sizeof(text), b"This user has no permissions to run the '%s' command", command.name)
     else:
@@ -202,7 +202,7 @@ cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t co
     elif not arity_fits(command, count - 3):
         enough = refuse_name(&c.output, b"ERR wrong number of arguments for '%.*s' command", key_from(command.name))
     else:
-        enough = say_judged(c, &u, command, arguments + 3, count - 3)
+        enough = reply_judged(c, &u, command, arguments + 3, count - 3)
     user_release(&u)
     return enough
 
@@ -239,7 +239,7 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
     cdef uint32_t i, found = 0
     cdef bint enough
     if count == 2:
-        enough = reply_array(out, CATEGORIES)
+        enough = emit_array(out, CATEGORIES)
         for category in range(<int32_t>CATEGORIES):
             enough = enough and bulk_text(out, category_name(category) + 1)
         return enough
@@ -248,7 +248,7 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
         return refuse_name(out, b"ERR Unknown category '%.*s'", arguments[2])
     for i in range(commands_count()):
         found += category_has(category, command_at(i))
-    enough = reply_array(out, found)
+    enough = emit_array(out, found)
     for i in range(commands_count()):
         if category_has(category, command_at(i)):
             enough = enough and bulk_text(out, command_at(i).name)
@@ -269,4 +269,4 @@ cdef bint acl_genpass(ClientSide* s, Client* c, const Key* arguments, uint32_t c
         return error(&c.output, b"ERR the system has no random bytes now")
     for i in range(size):
         letters[i] = b"0123456789abcdef"[(bytes[i // 2] >> (4 * (i % 2))) & 15]
-    return reply_bulk(&c.output, letters, size)
+    return emit_bulk(&c.output, letters, size)

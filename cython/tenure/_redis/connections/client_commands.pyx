@@ -6,12 +6,12 @@ from libc.string cimport memcmp, memcpy, memset, strlen
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport EPOLLIN, EPOLLOUT
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_bulk, reply_integer, reply_nil, reply_raw, reply_simple, reply_text, resp_integer
+from tenure._net.resp cimport emit_bulk, emit_integer, emit_nil, emit_raw, emit_simple, emit_text, resp_integer
 from tenure._net.socket cimport SHUT_RDWR, shutdown
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.pauses cimport pause, unpause
 from tenure._redis.connections.replies cimport op_abandon, op_errand, op_new
-from tenure._redis.connections.say cimport error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport choose_caching, track, tracking_info
 from tenure._redis.connections.types cimport (
     ERRAND_KILL, ERRAND_LIST, ERRAND_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_ERRAND,
@@ -81,7 +81,7 @@ cdef bint put_buffers(Vec[char]* out, const Client* c) noexcept nogil:
 
 
 cdef bint put_user(Vec[char]* out, const Client* c) noexcept nogil:
-    return put_text(out, b"default") if c.user == NULL else reply_raw(out, c.user.name.bytes, c.user.name.size)
+    return put_text(out, b"default") if c.user == NULL else emit_raw(out, c.user.name.bytes, c.user.name.size)
 
 
 cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
@@ -94,7 +94,7 @@ cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
         and put_text(out, b" addr=") and put_text(out, c.address)
         and put_text(out, b" laddr=") and put_text(out, c.local_address)
         and put_text(out, b" fd=") and put_number(out, c.fd)
-        and put_text(out, b" name=") and reply_raw(out, c.name, c.name_size)
+        and put_text(out, b" name=") and emit_raw(out, c.name, c.name_size)
         and put_text(out, b" age=") and put_number(out, (now_ns - c.since_ns) // 1000000000)
         and put_text(out, b" idle=") and put_number(out, (now_ns - c.last_command_ns) // 1000000000)
         and put_text(out, b" flags=") and put_flags(out, c)
@@ -115,7 +115,7 @@ cdef bint describe_client(Client* c) noexcept nogil:
     cdef Vec[char] text
     cdef bint enough
     memset(&text, 0, sizeof(text))
-    enough = put_client(&text, c) and reply_text(&c.output, text.data, text.size, c.protocol)
+    enough = put_client(&text, c) and emit_text(&c.output, text.data, text.size, c.protocol)
     text.release()
     return enough
 
@@ -304,7 +304,7 @@ cdef bint reply_or_not(Client* c, const Key* how) noexcept nogil:
     """CLIENT REPLY: only ON is answered."""
     if is_word(how, b"on"):
         c.hearing = HEARS_ALL
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     if is_word(how, b"off"):
         c.hearing = HEARS_NOTHING
     elif not is_word(how, b"skip"):
@@ -338,11 +338,11 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     if not least <= count <= most:
         return wrong_arity(out, b"client", what.bytes, what.size)
     if is_word(what, b"id"):
-        return reply_integer(out, <int64_t>c.id)
+        return emit_integer(out, <int64_t>c.id)
     if is_word(what, b"getname"):
-        return reply_bulk(out, c.name, c.name_size) if c.name_size else reply_nil(out, c.protocol)
+        return emit_bulk(out, c.name, c.name_size) if c.name_size else emit_nil(out, c.protocol)
     if is_word(what, b"setname"):
-        return reply_simple(out, b"OK") if set_name(c, &arguments[2]) else True
+        return emit_simple(out, b"OK") if set_name(c, &arguments[2]) else True
     if is_word(what, b"list"):
         return list_clients(s, c, arguments, count)
     if is_word(what, b"kill"):
@@ -362,9 +362,9 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     if is_word(what, b"info"):
         return describe_client(c)
     if is_word(what, b"getredir"):
-        return reply_integer(out, redirect_of(c))
+        return emit_integer(out, redirect_of(c))
     if is_word(what, b"trackinginfo"):
         return tracking_info(c)
     if most == 3 and not is_on_or_off(&arguments[2]):
         return error(out, b"ERR syntax error")
-    return reply_simple(out, b"OK")
+    return emit_simple(out, b"OK")

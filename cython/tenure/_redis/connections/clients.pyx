@@ -20,7 +20,7 @@ from tenure._core.posix cimport (
     EPOLLRDHUP, close, epoll_ctl, epoll_event, errno,
 )
 from tenure._net.resp cimport (
-    RESP_ERROR, RESP_MORE, RESP_REQUEST, RespState, reply_error, resp_next, resp_parse, resp_release, resp_wanted,
+    RESP_ERROR, RESP_MORE, RESP_REQUEST, RespState, emit_error, resp_next, resp_parse, resp_release, resp_wanted,
 )
 from tenure._net.socket cimport (
     IPPROTO_TCP, SHUT_RDWR, SHUT_WR, SOL_SOCKET, SO_KEEPALIVE, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_NODELAY,
@@ -37,7 +37,7 @@ from tenure._redis.connections.dispatch cimport handle_request
 from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
 from tenure._redis.connections.pauses cimport resume_clients
 from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
-from tenure._redis.connections.say cimport error
+from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all
 from tenure._redis.connections.tracking cimport stop_tracking, tracking_flush
@@ -423,11 +423,11 @@ cdef void break_off(ClientSide* s, Client* c) noexcept nogil:
     memcpy(text, b"ERR ", 4)
     memcpy(text + 4, c.parser.error, size)
     if c.ops == 0:
-        reply_error(&c.output, text, size + 4)
+        emit_error(&c.output, text, size + 4)
         return
     op = op_new(s, c, <OpKind>c.ops_kind, NULL)
     if op != NULL:
-        reply_error(&op.reply, text, size + 4)
+        emit_error(&op.reply, text, size + 4)
         op_refuse(op)
 
 

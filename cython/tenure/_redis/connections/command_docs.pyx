@@ -3,12 +3,12 @@
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strncmp
 
-from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_nil, reply_raw, reply_set, reply_simple
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_WHILE_PAUSED, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI,
     FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_WRITE, GROUPS, Command,
 )
-from tenure._redis.connections.say cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
 from tenure._redis.key_arguments cimport KeyPlaces, keys_of
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name
@@ -81,10 +81,10 @@ cdef bint put_flags(Vec[char]* out, const Command* command, int32_t protocol) no
     cdef bint enough
     for i in range(<uint32_t>FLAGS):
         count += (command.flags & flag_bits[i]) != 0
-    enough = reply_set(out, count, protocol)
+    enough = emit_set(out, count, protocol)
     for i in range(<uint32_t>FLAGS):
         if command.flags & flag_bits[i]:
-            enough = enough and reply_simple(out, flag_names[i])
+            enough = enough and emit_simple(out, flag_names[i])
     return enough
 
 
@@ -94,43 +94,43 @@ cdef bint put_categories(Vec[char]* out, const Command* command, int32_t protoco
     cdef bint enough
     for i in range(<int32_t>CATEGORIES):
         count += category_has(i, command)
-    enough = reply_set(out, count, protocol)
+    enough = emit_set(out, count, protocol)
     for i in range(<int32_t>CATEGORIES):
         if category_has(i, command):
-            enough = enough and reply_simple(out, category_name(i))
+            enough = enough and emit_simple(out, category_name(i))
     return enough
 
 
 cdef bint put_row(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
     return (
-        reply_array(out, 10)
-        and bulk_text(out, command.name) and reply_integer(out, command.arity) and put_flags(out, command, protocol)
-        and reply_integer(out, command.first_key) and reply_integer(out, command.last_key)
-        and reply_integer(out, command.key_step) and put_categories(out, command, protocol)
-        and reply_set(out, 0, protocol)         # command tips, which only cluster clients use
-        and reply_set(out, 0, protocol)         # key specifications: the three key positions are enough
+        emit_array(out, 10)
+        and bulk_text(out, command.name) and emit_integer(out, command.arity) and put_flags(out, command, protocol)
+        and emit_integer(out, command.first_key) and emit_integer(out, command.last_key)
+        and emit_integer(out, command.key_step) and put_categories(out, command, protocol)
+        and emit_set(out, 0, protocol)         # command tips, which only cluster clients use
+        and emit_set(out, 0, protocol)         # key specifications: the three key positions are enough
     )
 
 
 cdef bint put_command(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
     cdef uint32_t i
-    cdef bint enough = put_row(out, command, protocol) and reply_array(out, count_inside(command))
+    cdef bint enough = put_row(out, command, protocol) and emit_array(out, count_inside(command))
     for i in range(commands_count()):
         if is_inside(command_at(i), command):
-            enough = enough and put_row(out, command_at(i), protocol) and reply_array(out, 0)
+            enough = enough and put_row(out, command_at(i), protocol) and emit_array(out, 0)
     return enough
 
 
 cdef bint put_document(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
     cdef uint32_t inside = count_inside(command), i
     cdef bint enough = (
-        bulk_text(out, command.name) and reply_map(out, 4 if inside else 3, protocol)
+        bulk_text(out, command.name) and emit_map(out, 4 if inside else 3, protocol)
         and bulk_text(out, b"summary") and bulk_text(out, command.summary)
         and bulk_text(out, b"since") and bulk_text(out, command.since)
         and bulk_text(out, b"group") and bulk_text(out, group_names[<int>command.group])
     )
     if inside:
-        enough = enough and bulk_text(out, b"subcommands") and reply_map(out, inside, protocol)
+        enough = enough and bulk_text(out, b"subcommands") and emit_map(out, inside, protocol)
         for i in range(commands_count()):
             if is_inside(command_at(i), command):
                 enough = enough and put_document(out, command_at(i), protocol)
@@ -139,7 +139,7 @@ cdef bint put_document(Vec[char]* out, const Command* command, int32_t protocol)
 
 cdef bint put_all(Vec[char]* out, int32_t protocol, bint documents, bint names) noexcept nogil:
     cdef uint32_t i, count = count_commands()
-    cdef bint enough = reply_map(out, count, protocol) if documents else reply_array(out, count)
+    cdef bint enough = emit_map(out, count, protocol) if documents else emit_array(out, count)
     for i in range(commands_count()):
         if is_subcommand(command_at(i)):
             continue
@@ -170,15 +170,15 @@ cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcep
     found += addresses.besides != 0
     if found == 0 and not command.flags & FLAG_MOVABLE_KEYS:
         return error(out, b"ERR The command has no key arguments")
-    enough = reply_array(out, found)
+    enough = emit_array(out, found)
     if addresses.besides and addresses.besides < addresses.first:
-        enough = enough and reply_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
+        enough = enough and emit_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
     i = addresses.first
     while i < addresses.end:
-        enough = enough and reply_bulk(out, arguments[i].bytes, arguments[i].size)
+        enough = enough and emit_bulk(out, arguments[i].bytes, arguments[i].size)
         i += addresses.step
     if addresses.besides >= addresses.first and addresses.besides:
-        enough = enough and reply_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
+        enough = enough and emit_bulk(out, arguments[addresses.besides].bytes, arguments[addresses.besides].size)
     return enough
 
 
@@ -190,7 +190,7 @@ cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* ar
         return put_all(out, protocol, False, False)
     documents = is_word(&arguments[1], b"docs")
     if is_word(&arguments[1], b"count"):
-        return reply_integer(out, count_commands()) if count == 2 else wrong_arity(
+        return emit_integer(out, count_commands()) if count == 2 else wrong_arity(
             out, b"command", arguments[1].bytes, arguments[1].size)
     if is_word(&arguments[1], b"list") and count == 2:
         return put_all(out, protocol, False, True)
@@ -206,13 +206,13 @@ cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* ar
     if documents:
         for i in range(2, count):
             known += command_of(&arguments[i], 1) != NULL
-        enough = reply_map(out, known, protocol)
+        enough = emit_map(out, known, protocol)
     else:
-        enough = reply_array(out, count - 2)
+        enough = emit_array(out, count - 2)
     for i in range(2, count):
         found = command_of(&arguments[i], 1)
         if found != NULL:
             enough = enough and (put_document(out, found, protocol) if documents else put_command(out, found, protocol))
         elif not documents:
-            enough = enough and (reply_nil(out, 3) if protocol == 3 else reply_raw(out, b"*-1\r\n", 5))
+            enough = enough and (emit_nil(out, 3) if protocol == 3 else emit_raw(out, b"*-1\r\n", 5))
     return enough

@@ -14,9 +14,9 @@ from tenure._redis.connections.monitor_lines cimport monitors_watched
 from tenure._redis.connections.monitors cimport show_request
 from tenure._redis.connections.pauses cimport is_paused
 from tenure._redis.connections.reading cimport READING_DONE, READING_ENDED, Reading, read_here, value_bytes_of
-from tenure._redis.connections.replies cimport op_new, op_read, op_write, say_in_turn
+from tenure._redis.connections.replies cimport op_new, op_read, op_write, reply_in_turn
 from tenure._redis.connections.rights cimport is_forbidden, request_of
-from tenure._redis.connections.say cimport error, is_word
+from tenure._redis.connections.wording cimport error, is_word
 from tenure._redis.connections.sentinel cimport awaits_election
 from tenure._redis.connections.session cimport session_execute
 from tenure._redis.connections.statistics cimport (
@@ -107,7 +107,7 @@ cdef bint execute_session(
         return transact(s, c, command, arguments, count, &waits) and not waits or (not waits and refuse_memory(s, c))
     if session == SESSION_CLIENT and count == 3 and is_word(&arguments[1], b"caching"):
         # clients send this before every read that they cache, so it must not hold a pipeline up
-        return say_in_turn(s, c, choose_caching(c, &arguments[2])) or refuse_memory(s, c)
+        return reply_in_turn(s, c, choose_caching(c, &arguments[2])) or refuse_memory(s, c)
     if c.ops or (session == SESSION_SENTINEL and awaits_election(s, c, &arguments[1])):
         return False
     return session_execute(s, c, command, arguments, count) or refuse_memory(s, c)

@@ -13,13 +13,13 @@ from tenure._core.posix cimport getpid
 from tenure._core.vec cimport Vec
 from tenure._host.gauges cimport gauge_get
 from tenure._host.member cimport MemberGauges
-from tenure._net.resp cimport reply_text
+from tenure._net.resp cimport emit_text
 from tenure._raft.types cimport LEADER
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
 from tenure._redis.connections.audience cimport audience_each, audience_trackers
 from tenure._redis.connections.operator_commands cimport resident_bytes
-from tenure._redis.connections.say cimport is_word, put_field, put_number, put_text
+from tenure._redis.connections.wording cimport is_word, put_field, put_number, put_text
 from tenure._redis.connections.sentinel cimport role_of
 from tenure._redis.connections.statistics cimport (
     COMMAND_COUNTS, COUNT_CALLS, COUNT_FAILED, COUNT_NS, COUNT_REJECTED, statistics_each_error, statistics_free,
@@ -360,6 +360,6 @@ cdef bint info(ClientSide* s, Client* c, const Key* arguments, uint32_t count) n
     cdef Vec[char] text
     cdef bint enough
     memset(&text, 0, sizeof(text))
-    enough = put_info(s, &text, arguments, count) and reply_text(&c.output, text.data, text.size, c.protocol)
+    enough = put_info(s, &text, arguments, count) and emit_text(&c.output, text.data, text.size, c.protocol)
     text.release()
     return enough

@@ -6,7 +6,7 @@ from libc.string cimport memset, strlen
 
 from tenure._core.clock cimport clock_wall_ms
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_raw, reply_simple
+from tenure._net.resp cimport emit_raw, emit_simple
 from tenure._redis.call cimport FLAG_ADMIN, Command
 from tenure._redis.connections.monitor_lines cimport monitors_join, monitors_leave, monitors_note, monitors_tell
 from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO
@@ -21,7 +21,7 @@ cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count
         c.monitoring = True
         c.monitored_to = monitors_join(s.front.monitors)
         s.monitors_count += 1
-    return reply_simple(&c.output, b"OK")
+    return emit_simple(&c.output, b"OK")
 
 
 cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil:
@@ -36,7 +36,7 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
     cdef char text[8]
     cdef char one
     cdef uint32_t i
-    cdef bint enough = out.reserve(out.size + argument.size + 3) and reply_raw(out, b" \"", 2)
+    cdef bint enough = out.reserve(out.size + argument.size + 3) and emit_raw(out, b" \"", 2)
     for i in range(argument.size):
         one = argument.bytes[i]
         if one == c"\"" or one == c"\\":
@@ -48,12 +48,12 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
         elif one == c"\t":
             snprintf(text, sizeof(text), b"\\t")
         elif c" " <= one <= c"~":
-            enough = enough and reply_raw(out, &argument.bytes[i], 1)
+            enough = enough and emit_raw(out, &argument.bytes[i], 1)
             continue
         else:
             snprintf(text, sizeof(text), b"\\x%02x", <int><unsigned char>one)
-        enough = enough and reply_raw(out, text, strlen(text))
-    return enough and reply_raw(out, b"\"", 1)
+        enough = enough and emit_raw(out, text, strlen(text))
+    return enough and emit_raw(out, b"\"", 1)
 
 
 cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -70,10 +70,10 @@ cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uin
     snprintf(
         head, sizeof(head), b"+%lld.%03lld000 [%u %s]", <long long>(clock_wall_ms() // 1000),
         <long long>(clock_wall_ms() % 1000), c.database, c.address)
-    enough = reply_raw(&line, head, strlen(head))
+    enough = emit_raw(&line, head, strlen(head))
     for i in range(count):
         enough = enough and put_quoted(&line, arguments[i])
-    if enough and reply_raw(&line, b"\r\n", 2):
+    if enough and emit_raw(&line, b"\r\n", 2):
         monitors_note(s.front.monitors, line.data, line.size)
     line.release()
 

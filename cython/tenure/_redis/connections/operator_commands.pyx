@@ -6,7 +6,7 @@ from libc.string cimport memset, strcmp, strlen
 from tenure._core.clock cimport clock_wall_ms
 from tenure._core.posix cimport close
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_integer, reply_map, reply_raw, resp_integer
+from tenure._net.resp cimport emit_integer, emit_map, emit_raw, resp_integer
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_SERVER,
     CommandGroup,
@@ -16,7 +16,7 @@ from tenure._redis.connections.acl cimport (
 )
 from tenure._redis.connections.addresses cimport addresses_in
 from tenure._redis.connections.monitors cimport monitor
-from tenure._redis.connections.say cimport bulk_text, error
+from tenure._redis.connections.wording cimport bulk_text, error
 from tenure._redis.connections.slowlog cimport slowlog
 from tenure._redis.connections.types cimport SESSION_OPERATION
 from tenure._redis.table cimport declare, declare_session
@@ -49,7 +49,7 @@ cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* a
         row = &rows.data[i]
         if strcmp(row.name, command.name) == 0:
             if row.answer != NULL:
-                return reply_raw(&c.output, row.answer, strlen(row.answer))
+                return emit_raw(&c.output, row.answer, strlen(row.answer))
             return row.run(s, c, arguments, count)
     return error(&c.output, b"ERR this is not known here")
 
@@ -64,12 +64,12 @@ cdef bint wait_for_copies(ClientSide* s, Client* c, const Key* arguments, uint32
         return error(&c.output, b"ERR value is not an integer or out of range")
     if timeout_ms < 0:
         return error(&c.output, b"ERR timeout is negative")
-    return reply_integer(&c.output, addresses_in(s.addresses).count // 2 if s.addresses != NULL else 0)
+    return emit_integer(&c.output, addresses_in(s.addresses).count // 2 if s.addresses != NULL else 0)
 
 
 cdef bint last_save(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     """Everything that was acknowledged is saved by now."""
-    return reply_integer(&c.output, clock_wall_ms() // 1000)
+    return emit_integer(&c.output, clock_wall_ms() // 1000)
 
 
 cdef bint memory_doctor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -102,9 +102,9 @@ cdef int64_t resident_bytes() noexcept nogil:
 cdef bint memory_stats(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     cdef Vec[char]* out = &c.output
     return (
-        reply_map(out, 2, c.protocol)
-        and bulk_text(out, b"total.allocated") and reply_integer(out, resident_bytes())
-        and bulk_text(out, b"dataset.bytes") and reply_integer(out, <int64_t>s.front.store.space.in_use))
+        emit_map(out, 2, c.protocol)
+        and bulk_text(out, b"total.allocated") and emit_integer(out, resident_bytes())
+        and bulk_text(out, b"dataset.bytes") and emit_integer(out, <int64_t>s.front.store.space.in_use))
 
 
 # ----------------------------------------------------------------------------------------------------------- the table

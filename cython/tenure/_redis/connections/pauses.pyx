@@ -4,9 +4,9 @@ from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._net.resp cimport reply_simple, resp_integer
+from tenure._net.resp cimport emit_simple, resp_integer
 from tenure._redis.call cimport FLAG_READ
-from tenure._redis.connections.say cimport error, is_word, wrong_arity
+from tenure._redis.connections.wording cimport error, is_word, wrong_arity
 from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUIT
 
 cdef enum:
@@ -28,12 +28,12 @@ cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     # relaxed, here and below: nothing else depends on them, and a concurrent command may or may not wait
     s.front.orders.pauses_reads.store(not writes, memory_order_relaxed)
     s.front.orders.paused_until_ns.store(until_ns, memory_order_relaxed)
-    return reply_simple(&c.output, b"OK")
+    return emit_simple(&c.output, b"OK")
 
 
 cdef bint unpause(ClientSide* s, Client* c) noexcept nogil:
     s.front.orders.paused_until_ns.store(0, memory_order_relaxed)
-    return reply_simple(&c.output, b"OK")
+    return emit_simple(&c.output, b"OK")
 
 
 cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept nogil:

@@ -9,7 +9,7 @@ from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._redis.call cimport MOST_REPLY, Call
 from tenure._redis.connections.rights cimport user_of
-from tenure._redis.connections.say cimport error
+from tenure._redis.connections.wording cimport error
 from tenure._redis.execute cimport execute_read
 from tenure._store.effects cimport key_find
 from tenure._store.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes

@@ -13,7 +13,7 @@ cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* comma
 # Marks an op whose reply is already in `op.reply`, so that it only waits for its turn.
 cdef void op_refuse(Op* op) noexcept nogil
 # Queues a known reply after those of the commands in progress. False without memory.
-cdef bint say_in_turn(ClientSide* s, Client* client, const char* reply) noexcept nogil
+cdef bint reply_in_turn(ClientSide* s, Client* client, const char* reply) noexcept nogil
 # Hands it to the op side. A write takes over the request, whose reply may have `reply_bytes`.
 cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
 # Starts the atomic write that a command about the connection or the group needs. False without memory.

@@ -17,7 +17,7 @@ from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN,
 )
 from tenure._host.waiter cimport CLAIM_GIVEN_UP
-from tenure._net.resp cimport reply_integer, reply_nil, reply_raw, reply_text
+from tenure._net.resp cimport emit_integer, emit_nil, emit_raw, emit_text
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TRANSFER,
 )
@@ -28,7 +28,7 @@ from tenure._redis.connections.ops cimport (
 )
 from tenure._redis.connections.reading cimport READING_DONE, READING_MEMORY, Reading, read_here
 from tenure._redis.connections.rights cimport is_forbidden, request_of
-from tenure._redis.connections.say cimport error
+from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.slowlog cimport SLOW_NS, note_slow
 from tenure._redis.connections.statistics cimport COUNT_FAILED, COUNT_NS, count_command, count_error
 from tenure._redis.connections.tracking cimport release_invalidations, track_leader_read, track_read
@@ -72,12 +72,12 @@ cdef void op_refuse(Op* op) noexcept nogil:
     op.answered = True
 
 
-cdef bint say_in_turn(ClientSide* s, Client* client, const char* reply) noexcept nogil:
+cdef bint reply_in_turn(ClientSide* s, Client* client, const char* reply) noexcept nogil:
     cdef Op* op
     if client.ops == 0:
-        return reply_raw(&client.output, reply, strlen(reply))
+        return emit_raw(&client.output, reply, strlen(reply))
     op = op_new(s, client, <OpKind>client.ops_kind, NULL)
-    if op == NULL or not reply_raw(&op.reply, reply, strlen(reply)):
+    if op == NULL or not emit_raw(&op.reply, reply, strlen(reply)):
         return False
     op_refuse(op)
     return True
@@ -162,10 +162,10 @@ cdef bint copy_request(Op* op, const Key* arguments, uint32_t count) noexcept no
 
 cdef bint append_found(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
     if op.errand == ERRAND_LIST:
-        return reply_text(out, op.reply.data, op.reply.size, protocol)
+        return emit_text(out, op.reply.data, op.reply.size, protocol)
     if op.errand == ERRAND_KILL and op.how:
-        return reply_raw(out, b"+OK\r\n", 5) if op.found else error(out, b"ERR No such client")
-    return reply_integer(out, op.found)
+        return emit_raw(out, b"+OK\r\n", 5) if op.found else error(out, b"ERR No such client")
+    return emit_integer(out, op.found)
 
 
 cdef bint append_unblocked(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
@@ -174,19 +174,19 @@ cdef bint append_unblocked(Op* op, Vec[char]* out, int32_t protocol) noexcept no
     if op.unblocked == UNBLOCK_ERROR:
         return error(out, b"UNBLOCKED client unblocked via CLIENT UNBLOCK")
     if protocol == 3 or one:
-        return reply_nil(out, protocol)
-    return reply_raw(out, b"*-1\r\n", 5)
+        return emit_nil(out, protocol)
+    return emit_raw(out, b"*-1\r\n", 5)
 
 
 cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
     if op.code == OP_REFUSED:
-        return reply_raw(out, op.reply.data, op.reply.size)
+        return emit_raw(out, op.reply.data, op.reply.size)
     if op.code == OP_LISTED:
         return append_found(op, out, protocol)
     if op.unblocked and op.code == OUTCOME_GIVEN_UP:
         return append_unblocked(op, out, protocol)
     if op.code == OUTCOME_OK and op.value != NULL:
-        return reply_raw(out, op.value.bytes(), op.value.size)
+        return emit_raw(out, op.value.bytes(), op.value.size)
     return reply_code(out, op)
 
 
@@ -256,7 +256,7 @@ cdef bint take_watched(Client* c, const Op* op) noexcept nogil:
     """The answer to a WATCH."""
     cdef Transaction* t = &c.transaction
     t.watched_count += op.arguments
-    return reply_raw(&t.watched, op.value.bytes(), op.value.size) and reply_raw(&c.output, b"+OK\r\n", 5)
+    return emit_raw(&t.watched, op.value.bytes(), op.value.size) and emit_raw(&c.output, b"+OK\r\n", 5)
 
 
 cdef void note_op(ClientSide* s, const Client* client, const Op* op) noexcept nogil:

@@ -15,10 +15,10 @@ from libc.string cimport memcpy, strlen
 from tenure._core.vec cimport Vec
 from tenure._host.gauges cimport gauge_get
 from tenure._host.peers.roster cimport ROSTER_ADDRESS_BYTES
-from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_map, reply_raw, reply_simple, resp_format
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_format
 from tenure._raft.types cimport LEADER
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
-from tenure._redis.connections.say cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
 
 cdef enum:
     RUN_ID_BYTES = 40
@@ -33,7 +33,7 @@ cdef const char* role_of(const Front* f) noexcept nogil:
 
 cdef bint bulk_number(Vec[char]* out, int64_t value) noexcept nogil:
     cdef char digits[20]
-    return reply_bulk(out, digits, resp_format(value, digits))
+    return emit_bulk(out, digits, resp_format(value, digits))
 
 
 cdef bint text_pair(Vec[char]* out, const char* name, const char* value) noexcept nogil:
@@ -58,14 +58,14 @@ cdef bint role_of_leader(Vec[char]* out, const Front* f, const AddressTable* tab
         for i in range(table.count):
             count += all[i].id != table.self_id
     enough = (
-        reply_array(out, 3) and bulk_text(out, b"master")
-        and reply_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index)) and reply_array(out, count)
+        emit_array(out, 3) and bulk_text(out, b"master")
+        and emit_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index)) and emit_array(out, count)
     )
     if count != 0:
         for i in range(table.count):
             if all[i].id != table.self_id:
                 enough = (
-                    enough and reply_array(out, 3) and bulk_text(out, all[i].host) and bulk_number(out, all[i].port)
+                    enough and emit_array(out, 3) and bulk_text(out, all[i].host) and bulk_number(out, all[i].port)
                     and bulk_number(out, <int64_t>all[i].reached)
                 )
     return enough
@@ -79,10 +79,10 @@ cdef bint role(ClientSide* s, Client* c) noexcept nogil:
     if gauge_get(&f.member.gauges.role) == LEADER:
         return role_of_leader(out, f, table)
     return (
-        reply_array(out, 5) and bulk_text(out, b"slave") and bulk_text(out, host_of(leader, b""))
-        and reply_integer(out, leader.port if leader != NULL else 0)
+        emit_array(out, 5) and bulk_text(out, b"slave") and bulk_text(out, host_of(leader, b""))
+        and emit_integer(out, leader.port if leader != NULL else 0)
         and bulk_text(out, b"connected" if leader != NULL and leader.connected else b"connect")
-        and reply_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index))
+        and emit_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index))
     )
 
 
@@ -116,7 +116,7 @@ cdef bint put_flags(Vec[char]* out, const MemberAddress* place, const char* kind
     if not place.connected:
         memcpy(flags + size, down, strlen(down))
         size += strlen(down)
-    return reply_bulk(out, flags, size)
+    return emit_bulk(out, flags, size)
 
 
 cdef bint put_master(
@@ -124,7 +124,7 @@ cdef bint put_master(
         int32_t protocol
 ) noexcept nogil:
     return (
-        reply_map(out, 9, protocol) and put_instance(out, name, leader, b"master")
+        emit_map(out, 9, protocol) and put_instance(out, name, leader, b"master")
         and number_pair(out, b"config-epoch", <int64_t>gauge_get(&f.member.gauges.term))
         and number_pair(out, b"num-slaves", table.count - 1) and number_pair(out, b"num-other-sentinels", table.count - 1)
         and number_pair(out, b"quorum", table.quorum)
@@ -140,7 +140,7 @@ cdef bint put_slave(Vec[char]* out, const MemberAddress* place, const MemberAddr
     size += resp_format(place.port, name + size)
     name[size] = 0
     return (
-        reply_map(out, 10, protocol) and put_instance(out, name, place, b"slave")
+        emit_map(out, 10, protocol) and put_instance(out, name, place, b"slave")
         and text_pair(out, b"master-link-status", b"ok" if leader != NULL else b"err")
         and text_pair(out, b"master-host", host_of(leader, b"?"))
         and number_pair(out, b"master-port", leader.port if leader != NULL else 0)
@@ -157,17 +157,17 @@ cdef bint list_others(
     cdef uint32_t count = 0, i
     cdef bint enough
     if table == NULL:
-        return reply_array(out, 0)
+        return emit_array(out, 0)
     all = addresses_of(table)
     for i in range(table.count):
         count += all[i].id != besides
-    enough = reply_array(out, count)
+    enough = emit_array(out, count)
     for i in range(table.count):
         if all[i].id == besides:
             continue
         if sentinels:
             run_id(all[i].id, id)
-            enough = enough and reply_map(out, 5, protocol) and put_instance(out, id, &all[i], b"sentinel")
+            enough = enough and emit_map(out, 5, protocol) and put_instance(out, id, &all[i], b"sentinel")
         else:
             enough = enough and put_slave(out, &all[i], leader, protocol)
     return enough
@@ -176,7 +176,7 @@ cdef bint list_others(
 cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil:
     if table == NULL or table.usable < table.quorum:
         return error(out, b"NOQUORUM this member reaches no majority of the members that vote")
-    return reply_simple(out, b"OK a majority of the members that vote is within reach")
+    return emit_simple(out, b"OK a majority of the members that vote is within reach")
 
 
 cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
@@ -219,15 +219,15 @@ cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t coun
         return bulk_text(out, text)
     if is_word(what, b"masters"):
         if leader == NULL:
-            return reply_array(out, 0)
-        enough = reply_array(out, f.names_count)
+            return emit_array(out, 0)
+        enough = emit_array(out, f.names_count)
         for i in range(f.names_count):
             enough = enough and put_master(out, f, table, leader, f.names[i], c.protocol)
         return enough
     if is_word(what, b"get-master-addr-by-name"):
         if leader == NULL:
-            return reply_raw(out, b"_\r\n", 3) if c.protocol == 3 else reply_raw(out, b"*-1\r\n", 5)
-        return reply_array(out, 2) and bulk_text(out, leader.host) and bulk_number(out, leader.port)
+            return emit_raw(out, b"_\r\n", 3) if c.protocol == 3 else emit_raw(out, b"*-1\r\n", 5)
+        return emit_array(out, 2) and bulk_text(out, leader.host) and bulk_number(out, leader.port)
     if is_word(what, b"master"):
         if leader == NULL:
             return error(out, b"ERR no leader is known here now")

@@ -9,7 +9,7 @@ from libc.string cimport memcpy, strlen
 
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport (
-    reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_raw, reply_simple, resp_format, resp_integer,
+    emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_raw, emit_simple, resp_format, resp_integer,
 )
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CONNECTION, GROUP_PUBSUB, GROUP_SERVER,
@@ -23,7 +23,7 @@ from tenure._redis.connections.info cimport info, max_memory, reset_statistics, 
 from tenure._redis.connections.monitors cimport stop_monitoring
 from tenure._redis.connections.operator_commands cimport operate
 from tenure._redis.connections.replies cimport begin_atomic_write
-from tenure._redis.connections.say cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
 from tenure._redis.connections.sentinel cimport role, role_of, sentinel
 from tenure._redis.connections.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
 from tenure._redis.connections.tracking cimport stop_tracking
@@ -53,7 +53,7 @@ cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) n
             b"Are you sure your configuration is correct?")
     if not recognise(s, c, text_key(b"default") if count == 2 else arguments[1], arguments[count - 1]):
         return error(&c.output, b"WRONGPASS invalid username-password pair or user is disabled.")
-    return reply_simple(&c.output, b"OK")
+    return emit_simple(&c.output, b"OK")
 
 
 cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -87,14 +87,14 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
         return True
     c.protocol = <int32_t>version
     return (
-        reply_map(out, 7, c.protocol)
+        emit_map(out, 7, c.protocol)
         and bulk_text(out, b"server") and bulk_text(out, b"redis")
         and bulk_text(out, b"version") and bulk_text(out, server_version())
-        and bulk_text(out, b"proto") and reply_integer(out, c.protocol)
-        and bulk_text(out, b"id") and reply_integer(out, <int64_t>c.id)
+        and bulk_text(out, b"proto") and emit_integer(out, c.protocol)
+        and bulk_text(out, b"id") and emit_integer(out, <int64_t>c.id)
         and bulk_text(out, b"mode") and bulk_text(out, b"standalone")
         and bulk_text(out, b"role") and bulk_text(out, role_of(s.front))
-        and bulk_text(out, b"modules") and reply_array(out, 0)
+        and bulk_text(out, b"modules") and emit_array(out, 0)
     )
 
 
@@ -105,7 +105,7 @@ cdef bint syntax_in_hello(Vec[char]* out, const Key* option) noexcept nogil:
     memcpy(text, opening, size)
     memcpy(text + size, option.bytes, shown)
     text[size + shown] = c"'"
-    return reply_error(out, text, size + shown + 1)
+    return emit_error(out, text, size + shown + 1)
 
 
 # ------------------------------------------------------------------------------------------------------------ CONFIG
@@ -201,7 +201,7 @@ cdef bint set_config(ClientSide* s, Client* c, const Key* arguments, uint32_t co
     if changes_group_setting(s.front, arguments, count, words):
         return begin_atomic_write(s, c, words, 2)
     if may_set(s.front, arguments, count):
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     return error(
         &c.output, b"ERR CONFIG SET changes only notify-keyspace-events; set everything else, such as max_memory_bytes, where "
         b"the member is started")
@@ -232,7 +232,7 @@ cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     cdef bint enough
     if is_word(&arguments[1], b"resetstat") and count == 2:
         reset_statistics(f)
-        return reply_simple(out, b"OK")
+        return emit_simple(out, b"OK")
     if is_word(&arguments[1], b"rewrite") and count == 2:
         return error(out, b"ERR The server is running without a config file")
     if is_word(&arguments[1], b"set") and count >= 4 and count % 2 == 0:
@@ -253,17 +253,17 @@ cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
                 chosen[i] = &arguments[k]
         if chosen[i] != NULL:
             found += 1
-    enough = reply_map(out, found, c.protocol)
+    enough = emit_map(out, found, c.protocol)
     for i in range(SETTINGS):
         if chosen[i] != NULL:
             if is_word(chosen[i], names[i]):
-                enough = enough and reply_bulk(out, chosen[i].bytes, chosen[i].size)     # a name comes back as it was spelt
+                enough = enough and emit_bulk(out, chosen[i].bytes, chosen[i].size)     # a name comes back as it was spelt
             else:
                 enough = enough and bulk_text(out, names[i])
             if texts[i] != NULL:
                 enough = enough and bulk_text(out, texts[i])
             else:
-                enough = enough and reply_bulk(out, digits, resp_format(numbers[i], digits))
+                enough = enough and emit_bulk(out, digits, resp_format(numbers[i], digits))
     return enough
 
 
@@ -273,11 +273,11 @@ cdef bint ping(Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if count > 2:
         return wrong_arity(&c.output, b"ping", NULL, 0)
     if c.subscriptions.size and c.protocol == 2:          # in the same form as the messages of a subscription
-        return reply_array(&c.output, 2) and bulk_text(&c.output, b"pong") and (
-            reply_bulk(&c.output, arguments[1].bytes, arguments[1].size) if count == 2 else bulk_text(&c.output, b""))
+        return emit_array(&c.output, 2) and bulk_text(&c.output, b"pong") and (
+            emit_bulk(&c.output, arguments[1].bytes, arguments[1].size) if count == 2 else bulk_text(&c.output, b""))
     if count == 2:
-        return reply_bulk(&c.output, arguments[1].bytes, arguments[1].size)
-    return reply_raw(&c.output, b"+PONG\r\n", 7)
+        return emit_bulk(&c.output, arguments[1].bytes, arguments[1].size)
+    return emit_raw(&c.output, b"+PONG\r\n", 7)
 
 
 cdef bint select(Client* c, const Key* argument) noexcept nogil:
@@ -289,7 +289,7 @@ cdef bint select(Client* c, const Key* argument) noexcept nogil:
     if not 0 <= number < OWN_DATABASE:
         return error(&c.output, b"ERR DB index is out of range")
     c.database = <uint32_t>number
-    return reply_simple(&c.output, b"OK")
+    return emit_simple(&c.output, b"OK")
 
 
 cdef bint reset(ClientSide* s, Client* c) noexcept nogil:
@@ -304,7 +304,7 @@ cdef bint reset(ClientSide* s, Client* c) noexcept nogil:
     c.protocol = 2
     c.name_size = 0
     greet(s, c)
-    return reply_simple(&c.output, b"RESET")
+    return emit_simple(&c.output, b"RESET")
 
 
 cdef bint session_execute(
@@ -312,7 +312,7 @@ cdef bint session_execute(
     if what.session == SESSION_PING:
         return ping(c, arguments, count)
     if what.session == SESSION_ECHO:
-        return reply_bulk(&c.output, arguments[1].bytes, arguments[1].size)
+        return emit_bulk(&c.output, arguments[1].bytes, arguments[1].size)
     if what.session == SESSION_AUTH:
         return auth(s, c, arguments, count)
     if what.session == SESSION_HELLO:
@@ -349,7 +349,7 @@ cdef bint session_execute(
         return operate(s, c, what, arguments, count)
     if what.session == SESSION_QUIT:
         c.closing = True
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     return select(c, &arguments[1])
 
 

@@ -5,8 +5,8 @@ from libc.string cimport memset, strlen
 
 from tenure._core.clock cimport clock_wall_ms
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_simple, resp_integer
-from tenure._redis.connections.say cimport error, is_word, unknown_subcommand, wrong_arity
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_simple, resp_integer
+from tenure._redis.connections.wording cimport error, is_word, unknown_subcommand, wrong_arity
 from tenure._redis.connections.slow_commands cimport (
     slow_commands_clear, slow_commands_count, slow_commands_note, slow_commands_tell,
 )
@@ -23,11 +23,11 @@ cdef void note_slow(ClientSide* s, const Client* c, const Key* arguments, uint32
     cdef bint enough
     memset(&entry, 0, sizeof(entry))
     enough = (
-        reply_integer(&entry, clock_wall_ms() // 1000) and reply_integer(&entry, took_ns // 1000)
-        and reply_array(&entry, shown))
+        emit_integer(&entry, clock_wall_ms() // 1000) and emit_integer(&entry, took_ns // 1000)
+        and emit_array(&entry, shown))
     for i in range(shown):
-        enough = enough and reply_bulk(&entry, arguments[i].bytes, min(arguments[i].size, <uint32_t>SHOWN_BYTES))
-    if enough and reply_bulk(&entry, c.address, strlen(c.address)) and reply_bulk(&entry, c.name, c.name_size):
+        enough = enough and emit_bulk(&entry, arguments[i].bytes, min(arguments[i].size, <uint32_t>SHOWN_BYTES))
+    if enough and emit_bulk(&entry, c.address, strlen(c.address)) and emit_bulk(&entry, c.name, c.name_size):
         slow_commands_note(s.front.slow, entry.data, entry.size)
     entry.release()
 
@@ -40,10 +40,10 @@ cdef bint slowlog(ClientSide* s, Client* c, const Key* arguments, uint32_t count
             return error(&c.output, b"ERR count should be greater than or equal to -1")
         return slow_commands_tell(s.front.slow, <size_t>most, &c.output)
     if is_word(what, b"len") and count == 2:
-        return reply_integer(&c.output, slow_commands_count(s.front.slow))
+        return emit_integer(&c.output, slow_commands_count(s.front.slow))
     if is_word(what, b"reset") and count == 2:
         slow_commands_clear(s.front.slow)
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     if is_word(what, b"get") or is_word(what, b"len") or is_word(what, b"reset"):
         return wrong_arity(&c.output, b"slowlog", what.bytes, what.size)
     return unknown_subcommand(&c.output, b"slowlog", what)

@@ -5,7 +5,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy, memset, strlen
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._net.resp cimport reply_array, reply_bulk, reply_integer, reply_nil, reply_raw, resp_format
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_nil, emit_raw, resp_format
 from tenure._net.transport cimport transport_send_data
 from tenure._redis.commands.pubsub cimport TO_ALL_KEYS, TO_CHANNEL, TO_KEY, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_of
@@ -13,7 +13,7 @@ from tenure._redis.connections.audience cimport (
     audience_change, audience_each, audience_forget, audience_set, audience_tell, audience_trackers, listeners_add,
     listeners_each, listeners_remove,
 )
-from tenure._redis.connections.say cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
 from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Subscription, remove_client
 from tenure._redis.patterns cimport pattern_fits, pattern_refusal
@@ -45,9 +45,9 @@ cdef bint push_of(Vec[char]* out, int32_t protocol, int32_t count) noexcept nogi
     """The head of a message: a push in RESP3, an array in RESP2."""
     cdef char head[4]
     if protocol != 3:
-        return reply_array(out, count)
+        return emit_array(out, count)
     head[0], head[1], head[2], head[3] = c">", <char>(c"0" + count), c"\r", c"\n"
-    return reply_raw(out, head, 4)
+    return emit_raw(out, head, 4)
 
 
 # ------------------------------------------------------------------------------------------------------- subscribing
@@ -108,8 +108,8 @@ cdef bint confirm(Client* c, uint32_t kind, bint leaves, const Key* name) noexce
     """`name` is null if there was no subscription to remove."""
     return (
         push_of(&c.output, c.protocol, 3) and bulk_text(&c.output, verb(kind, leaves))
-        and (reply_nil(&c.output, c.protocol) if name == NULL else reply_bulk(&c.output, name.bytes, name.size))
-        and reply_integer(&c.output, subscriptions_of(c, kind == TO_SHARD))
+        and (emit_nil(&c.output, c.protocol) if name == NULL else emit_bulk(&c.output, name.bytes, name.size))
+        and emit_integer(&c.output, subscriptions_of(c, kind == TO_SHARD))
     )
 
 
@@ -176,7 +176,7 @@ cdef void name_one(void* context, const char* name, size_t size, uint64_t count)
     cdef Naming* n = <Naming*>context
     if n.pattern == NULL or pattern_fits(n.pattern[0], key_of(name, size)):
         n.count += 1
-        n.enough = n.enough and reply_bulk(&n.out, name, size)
+        n.enough = n.enough and emit_bulk(&n.out, name, size)
 
 
 cdef void add_count(void* context, const char* name, size_t size, uint64_t count) noexcept nogil:
@@ -191,19 +191,19 @@ cdef bint list_channels(Front* f, Client* c, uint32_t kind, const Key* pattern) 
     n.pattern = pattern
     n.enough = True
     audience_each(f.audience, kind, NULL, 0, name_one, &n)
-    n.enough = n.enough and reply_array(&c.output, n.count) and reply_raw(&c.output, n.out.data, n.out.size)
+    n.enough = n.enough and emit_array(&c.output, n.count) and emit_raw(&c.output, n.out.data, n.out.size)
     n.out.release()
     return n.enough
 
 
 cdef bint count_channels(Front* f, Client* c, uint32_t kind, const Key* names, uint32_t count) noexcept nogil:
-    cdef bint enough = reply_array(&c.output, 2 * <uint64_t>count)
+    cdef bint enough = emit_array(&c.output, 2 * <uint64_t>count)
     cdef uint64_t clients
     cdef uint32_t i
     for i in range(count):
         clients = 0
         audience_each(f.audience, kind, names[i].bytes, names[i].size, add_count, &clients)
-        enough = enough and reply_bulk(&c.output, names[i].bytes, names[i].size) and reply_integer(&c.output, clients)
+        enough = enough and emit_bulk(&c.output, names[i].bytes, names[i].size) and emit_integer(&c.output, clients)
     return enough
 
 
@@ -227,7 +227,7 @@ cdef bint pubsub(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     memset(&n, 0, sizeof(n))
     audience_each(s.front.audience, TO_PATTERN, NULL, 0, name_one, &n)
     n.out.release()
-    return reply_integer(&c.output, n.count)
+    return emit_integer(&c.output, n.count)
 
 
 # ------------------------------------------------------------------------------------------------------------- hearing
@@ -240,16 +240,16 @@ cdef struct Message:
     uint64_t author             # of a key's change, in place of the text (tracking.pxd)
 
 
-cdef bint say_message(Client* c, const Message* m, const Key* pattern) noexcept nogil:
+cdef bint reply_message(Client* c, const Message* m, const Key* pattern) noexcept nogil:
     if pattern != NULL:
         return (
             push_of(&c.output, c.protocol, 4) and bulk_text(&c.output, b"pmessage")
-            and reply_bulk(&c.output, pattern.bytes, pattern.size) and reply_bulk(&c.output, m.channel.bytes, m.channel.size)
-            and reply_bulk(&c.output, m.text.bytes, m.text.size)
+            and emit_bulk(&c.output, pattern.bytes, pattern.size) and emit_bulk(&c.output, m.channel.bytes, m.channel.size)
+            and emit_bulk(&c.output, m.text.bytes, m.text.size)
         )
     return (
         push_of(&c.output, c.protocol, 3) and bulk_text(&c.output, b"smessage" if m.kind == TO_SHARD else b"message")
-        and reply_bulk(&c.output, m.channel.bytes, m.channel.size) and reply_bulk(&c.output, m.text.bytes, m.text.size)
+        and emit_bulk(&c.output, m.channel.bytes, m.channel.size) and emit_bulk(&c.output, m.text.bytes, m.text.size)
     )
 
 
@@ -259,7 +259,7 @@ cdef void tell_clients(const Message* m, const Key* pattern, void* const* client
     for i in range(count):
         c = <Client*>clients[i]
         if c != NULL and c.fd >= 0 and not c.closing:
-            pushed(m.side, c, keeps_up(c) and say_message(c, m, pattern))
+            pushed(m.side, c, keeps_up(c) and reply_message(c, m, pattern))
 
 
 cdef void tell_channel(void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept nogil:
@@ -306,7 +306,7 @@ cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil:
     send_broadcasts(s)
     for i in range(s.subscribing.size):
         missed = &s.subscribing.data[i].transaction.missed
-        if missed.size > MOST_UNREAD_BYTES or not reply_raw(missed, news, size):
+        if missed.size > MOST_UNREAD_BYTES or not emit_raw(missed, news, size):
             pushed(s, s.subscribing.data[i], False)
 
 
@@ -338,8 +338,8 @@ cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil:
 cdef bint put_place(Vec[char]* text, const MemberAddress* place) noexcept nogil:
     cdef char digits[20]
     return (
-        reply_raw(text, b" ", 1) and reply_raw(text, place.host, strlen(place.host)) and reply_raw(text, b" ", 1)
-        and reply_raw(text, digits, resp_format(place.port, digits))
+        emit_raw(text, b" ", 1) and emit_raw(text, place.host, strlen(place.host)) and emit_raw(text, b" ", 1)
+        and emit_raw(text, digits, resp_format(place.port, digits))
     )
 
 
@@ -355,7 +355,7 @@ cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddre
     m.channel = key_of(SWITCH, strlen(SWITCH))
     for k in range(f.names_count):
         text.size = 0
-        if reply_raw(&text, f.names[k], strlen(f.names[k])) and put_place(&text, old) and put_place(&text, new):
+        if emit_raw(&text, f.names[k], strlen(f.names[k])) and put_place(&text, old) and put_place(&text, new):
             m.text = key_of(text.data, text.size)
             tell_here(&m)
     text.release()

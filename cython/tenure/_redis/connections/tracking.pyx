@@ -12,14 +12,14 @@ from libcpp.atomic cimport memory_order_relaxed, memory_order_seq_cst
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._net.resp cimport (
-    reply_array, reply_bulk, reply_integer, reply_map, reply_nil, reply_raw, reply_set, reply_simple, resp_integer,
+    emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_integer,
 )
 from tenure._redis.commands.pubsub cimport TO_KEY
 from tenure._redis.connections.audience cimport (
     audience_trackers, listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
 )
 from tenure._redis.connections.client_directory cimport directory_find, directory_has_mail, directory_post, directory_take_mail
-from tenure._redis.connections.say cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.connections.types cimport (
     MOST_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
     remove_client,
@@ -63,7 +63,7 @@ cdef void push_invalidation(ClientSide* s, Client* c, const char* keys, size_t s
         b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n")
     if not c.closing:
         pushed(s, c, keeps_up(c) and put_text(&c.output, head) and (
-            reply_raw(&c.output, keys, size) if size else reply_nil(&c.output, c.protocol)))
+            emit_raw(&c.output, keys, size) if size else emit_nil(&c.output, c.protocol)))
 
 
 cdef void receive_redirected(void* context, uint64_t id, const char* keys, size_t size) noexcept nogil:
@@ -86,7 +86,7 @@ cdef void deliver(ClientSide* s, Client* c, Key keys) noexcept nogil:
         c.tracking.flags |= TRACKING_BROKEN
         if c.protocol == 3 and not c.closing:
             pushed(s, c, keeps_up(c) and put_text(&c.output, b">2\r\n$21\r\ntracking-redir-broken\r\n") and (
-                reply_integer(&c.output, <int64_t>target)))
+                emit_integer(&c.output, <int64_t>target)))
     elif side == s.number:
         receive_redirected(s, target, keys.bytes, keys.size)
     elif directory_post(s.front.directory, side, target, keys.bytes, keys.size):
@@ -116,7 +116,7 @@ cdef void release_invalidations(ClientSide* s, Client* c, Op* op) noexcept nogil
 
 cdef void add_to_batch(ClientSide* s, Client* c, Key key) noexcept nogil:
     c.tracking.batch_count += 1
-    if c.tracking.batch.size > MOST_UNREAD_BYTES or not reply_bulk(&c.tracking.batch, key.bytes, key.size):
+    if c.tracking.batch.size > MOST_UNREAD_BYTES or not emit_bulk(&c.tracking.batch, key.bytes, key.size):
         pushed(s, c, False)
 
 
@@ -127,7 +127,7 @@ cdef void send_batch(ClientSide* s, Client* c, Op* behind) noexcept nogil:
     memset(&array, 0, sizeof(array))
     if t.batch_count and not c.closing:
         keys = ALL_KEYS         # without memory
-        if reply_array(&array, <int64_t>t.batch_count) and reply_raw(&array, t.batch.data, t.batch.size):
+        if emit_array(&array, <int64_t>t.batch_count) and emit_raw(&array, t.batch.data, t.batch.size):
             keys.bytes, keys.size = array.data, <uint32_t>array.size
         invalidate(s, c, keys, behind)
     array.release()
@@ -259,7 +259,7 @@ cdef Blob* marked_request(const ClientSide* s, const Client* c, const Transactio
     cdef Blob* request = NULL
     cdef Vec[char] parts
     memset(&parts, 0, sizeof(parts))
-    if put_mark(&parts, s.front, c.id) and reply_raw(&parts, t.parts.data, t.parts.size) and put_mark(&parts, s.front, 0):
+    if put_mark(&parts, s.front, c.id) and emit_raw(&parts, t.parts.data, t.parts.size) and put_mark(&parts, s.front, 0):
         request = transaction_new(c.protocol, &t.watched, t.watched_count, &parts, t.parts_count + 2)
     parts.release()
     return request
@@ -421,7 +421,7 @@ cdef bint track(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     elif refusal == NULL:
         refusal = b"ERR syntax error"
     wanted.prefixes.release()
-    return enough and (reply_simple(&c.output, b"OK") if refusal == NULL else error(&c.output, refusal))
+    return enough and (emit_simple(&c.output, b"OK") if refusal == NULL else error(&c.output, refusal))
 
 
 cdef const char* choose_caching(Client* c, const Key* choice) noexcept nogil:
@@ -443,10 +443,10 @@ cdef bint put_flags(Client* c) noexcept nogil:
     cdef uint32_t flags = c.tracking.flags, count = 0, i
     cdef bint enough
     if flags == 0:
-        return reply_set(&c.output, 1, c.protocol) and bulk_text(&c.output, b"off")
+        return emit_set(&c.output, 1, c.protocol) and bulk_text(&c.output, b"off")
     for i in range(<uint32_t>FLAGS):
         count += flags >> i & 1
-    enough = reply_set(&c.output, count, c.protocol)
+    enough = emit_set(&c.output, count, c.protocol)
     for i in range(<uint32_t>FLAGS):
         if flags & 1 << i & TRACKING_CACHING and flags & TRACKING_OPTOUT:
             enough = enough and bulk_text(&c.output, b"caching-no")
@@ -459,9 +459,9 @@ cdef bint tracking_info(Client* c) noexcept nogil:
     cdef const Tracking* t = &c.tracking
     cdef size_t i
     cdef bint enough = (
-        reply_map(&c.output, 3, c.protocol) and bulk_text(&c.output, b"flags") and put_flags(c)
-        and bulk_text(&c.output, b"redirect") and reply_integer(&c.output, <int64_t>t.redirect if t.flags else -1)
-        and bulk_text(&c.output, b"prefixes") and reply_array(&c.output, <int64_t>t.prefixes.size))
+        emit_map(&c.output, 3, c.protocol) and bulk_text(&c.output, b"flags") and put_flags(c)
+        and bulk_text(&c.output, b"redirect") and emit_integer(&c.output, <int64_t>t.redirect if t.flags else -1)
+        and bulk_text(&c.output, b"prefixes") and emit_array(&c.output, <int64_t>t.prefixes.size))
     for i in range(t.prefixes.size):
-        enough = enough and reply_bulk(&c.output, t.prefixes.data[i].bytes, t.prefixes.data[i].size)
+        enough = enough and emit_bulk(&c.output, t.prefixes.data[i].bytes, t.prefixes.data[i].size)
     return enough

@@ -13,12 +13,12 @@ from libc.string cimport memset, strcmp
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.vec cimport Vec
 from tenure._host.member cimport OUTCOME_OK
-from tenure._net.resp cimport reply_array, reply_raw, reply_simple, resp_integer
+from tenure._net.resp cimport emit_array, emit_raw, emit_simple, resp_integer
 from tenure._redis.call cimport FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION
 from tenure._redis.connections.reading cimport value_bytes_of
-from tenure._redis.connections.replies cimport append_reply, op_new, op_write, say_in_turn
+from tenure._redis.connections.replies cimport append_reply, op_new, op_write, reply_in_turn
 from tenure._redis.connections.rights cimport is_forbidden, put_part_of
-from tenure._redis.connections.say cimport error, is_word, line_end, reply_end
+from tenure._redis.connections.wording cimport error, is_word, line_end, reply_end
 from tenure._redis.connections.session cimport changes_group_setting, session_execute
 from tenure._redis.connections.statistics cimport COUNT_CALLS, COUNT_FAILED, count_command, count_error
 from tenure._redis.connections.subscriptions cimport record_missed, replay_missed
@@ -108,10 +108,10 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
     cdef bint enough
     if command.flags & FLAG_NO_MULTI or is_passed_on(command, arguments, count):
         t.broken = True
-        return say_in_turn(s, c, b"-ERR Command not allowed inside a transaction\r\n")
+        return reply_in_turn(s, c, b"-ERR Command not allowed inside a transaction\r\n")
     if max(t.parts.size, t.queued.size) > MOST_PARTS_BYTES:
         t.broken = True
-        return say_in_turn(s, c, b"-ERR the transaction is too large\r\n")
+        return reply_in_turn(s, c, b"-ERR the transaction is too large\r\n")
     if not command.flags & FLAG_SESSION:
         t.writes = t.writes or not command.flags & FLAG_READ
         enough = put_part_of(&t.parts, c, t.database, arguments, count) and enqueue(
@@ -121,7 +121,7 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
     else:
         enough = defer(s, t, command, arguments, count)
     t.parts_count += 1
-    return enough and say_in_turn(s, c, b"+QUEUED\r\n")
+    return enough and reply_in_turn(s, c, b"+QUEUED\r\n")
 
 
 # ---------------------------------------------------------------------------------------------------------- the reply
@@ -142,7 +142,7 @@ cdef bint open_replies(Op* op, Reader* replies) noexcept nogil:
 cdef bint pass_reply(Client* c, Reader* replies) noexcept nogil:
     cdef const char* begin = replies.at
     replies.at = reply_end(begin, replies.end)
-    return reply_raw(&c.output, begin, replies.at - begin)
+    return emit_raw(&c.output, begin, replies.at - begin)
 
 
 cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q, size_t output_limit) noexcept nogil:
@@ -152,12 +152,12 @@ cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q, size_t ou
     if is_forbidden(c, q.command, q.arguments.data, <uint32_t>q.arguments.size, refusal):
         return error(&c.output, refusal)        # the user has lost the right since the command was queued
     if q.command.session == SESSION_UNWATCH:
-        return reply_simple(&c.output, b"OK")
+        return emit_simple(&c.output, b"OK")
     return session_execute(s, c, q.command, q.arguments.data, <uint32_t>q.arguments.size)
 
 
 cdef bint append_replies(ClientSide* s, Client* c, Op* op, Reader* replies) noexcept nogil:
-    cdef bint enough = reply_array(&c.output, op.arguments), untracked = False
+    cdef bint enough = emit_array(&c.output, op.arguments), untracked = False
     cdef uint32_t tracking = c.tracking.flags
     cdef QueueReader q = queue_of(op)
     cdef size_t begin, limit = c.output.size + op.value.size + MOST_PARTS_BYTES
@@ -247,7 +247,7 @@ cdef bint execute_transaction(ClientSide* s, Client* c, const Command* command) 
     cdef Transaction* t = &c.transaction
     cdef bint enough
     if t.broken:
-        enough = say_in_turn(s, c, b"-EXECABORT Transaction discarded because of previous errors.\r\n")
+        enough = reply_in_turn(s, c, b"-EXECABORT Transaction discarded because of previous errors.\r\n")
     else:
         enough = submit(s, c, command, t, 0)
     forget_parts(t)
@@ -274,16 +274,16 @@ cdef bint transact(
     waits[0] = False
     if command.session == SESSION_MULTI:
         if t.open:
-            return say_in_turn(s, c, b"-ERR MULTI calls can not be nested\r\n")
+            return reply_in_turn(s, c, b"-ERR MULTI calls can not be nested\r\n")
         t.open = True
         t.database = c.database
-        return say_in_turn(s, c, b"+OK\r\n")
+        return reply_in_turn(s, c, b"+OK\r\n")
     if command.session == SESSION_WATCH and t.open:
-        return say_in_turn(s, c, b"-ERR WATCH inside MULTI is not allowed\r\n")
+        return reply_in_turn(s, c, b"-ERR WATCH inside MULTI is not allowed\r\n")
     if not t.open and command.session == SESSION_EXEC:
-        return say_in_turn(s, c, b"-ERR EXEC without MULTI\r\n")
+        return reply_in_turn(s, c, b"-ERR EXEC without MULTI\r\n")
     if not t.open and command.session == SESSION_DISCARD:
-        return say_in_turn(s, c, b"-ERR DISCARD without MULTI\r\n")
+        return reply_in_turn(s, c, b"-ERR DISCARD without MULTI\r\n")
     if t.watches_under_way or (c.ops and c.ops_kind != OP_IS_WRITE):
         waits[0] = True
         return True
@@ -294,4 +294,4 @@ cdef bint transact(
     if command.session == SESSION_DISCARD:
         forget_parts(t)
     forget_watched(t)
-    return say_in_turn(s, c, b"+OK\r\n")
+    return reply_in_turn(s, c, b"+OK\r\n")

@@ -41,5 +41,5 @@ cdef void sort_scored(Vec[Scored]* found) noexcept nogil
 # Replies with the count.
 cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil
 # Members in an array, with their scores if asked for: in RESP3 each pair is an array of its own.
-cdef void say_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil
-cdef void say_scored(Call* c, Key member, double score, bint scores) noexcept nogil
+cdef void reply_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil
+cdef void reply_scored(Call* c, Key member, double score, bint scores) noexcept nogil

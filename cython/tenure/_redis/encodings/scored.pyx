@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
-from tenure._redis.call cimport changed, say_array, say_bulk, say_float, say_integer
+from tenure._redis.call cimport changed, reply_array, reply_bulk, reply_float, reply_integer
 from tenure._store.effects cimport drop_key, put_element
 from tenure._store.elements cimport TYPE_SORTED_SET
 from tenure._store.space cimport swapped64
@@ -96,17 +96,17 @@ cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogi
             if not put_scored(c, key, member, found.data[i].score):
                 break
             member.bytes += member.size
-        say_integer(c, <int64_t>found.size)
+        reply_integer(c, <int64_t>found.size)
     copies.release()
 
 
-cdef void say_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil:
-    say_array(c, count * 2 if scores and c.protocol != 3 else count)
+cdef void reply_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil:
+    reply_array(c, count * 2 if scores and c.protocol != 3 else count)
 
 
-cdef void say_scored(Call* c, Key member, double score, bint scores) noexcept nogil:
+cdef void reply_scored(Call* c, Key member, double score, bint scores) noexcept nogil:
     if scores and c.protocol == 3:
-        say_array(c, 2)
-    say_bulk(c, member)
+        reply_array(c, 2)
+    reply_bulk(c, member)
     if scores:
-        say_float(c, score)
+        reply_float(c, score)

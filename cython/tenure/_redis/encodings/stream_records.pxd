@@ -76,7 +76,7 @@ cdef inline bint id_is_zero(Id id) noexcept nogil:
 
 cdef Id id_of(uint64_t ms, uint64_t sequence) noexcept nogil
 cdef bint id_step(Id* id, bint back) noexcept nogil             # False: there is none beyond
-cdef void say_id(Call* c, Id id) noexcept nogil
+cdef void reply_id(Call* c, Id id) noexcept nogil
 # `sequence` is used if the text has none.
 cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil
 cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # False: it is invalid, and the reply says so
@@ -135,4 +135,4 @@ cdef bint pending_drop(Stream* s, uint64_t group, Id id) noexcept nogil         
 
 # ---- replies
 
-cdef void say_entry(Call* c, const Element* element) noexcept nogil
+cdef void reply_entry(Call* c, const Element* element) noexcept nogil

@@ -6,7 +6,7 @@ from libc.string cimport memchr, memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_READ, changed, find_key, find_typed, parse_unsigned, read_key, say_array, say_bulk, say_error,
+    FLAG_READ, changed, find_key, find_typed, parse_unsigned, read_key, reply_array, reply_bulk, reply_error,
 )
 from tenure._redis.keyspace_events cimport announce
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
@@ -34,13 +34,13 @@ cdef bint id_step(Id* id, bint back) noexcept nogil:
     return True
 
 
-cdef void say_id(Call* c, Id id) noexcept nogil:
+cdef void reply_id(Call* c, Id id) noexcept nogil:
     cdef char text[48]
     cdef Key spelled
     spelled.bytes = text
     spelled.size = <uint32_t>snprintf(
         text, sizeof(text), b"%llu-%llu", <unsigned long long>id.ms, <unsigned long long>id.sequence)
-    say_bulk(c, spelled)
+    reply_bulk(c, spelled)
 
 
 cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil:
@@ -57,7 +57,7 @@ cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil:
 
 
 cdef bint refuse_id(Call* c) noexcept nogil:
-    say_error(c, b"ERR Invalid stream ID specified as stream command argument")
+    reply_error(c, b"ERR Invalid stream ID specified as stream command argument")
     return False
 
 
@@ -75,7 +75,7 @@ cdef bint take_bound(Call* c, Key text, bint begins, Id* id) noexcept nogil:
     if not parse_id(text, 0 if begins else UINT64_MAX, id):
         return refuse_id(c)
     if outside and not id_step(id, not begins):
-        say_error(c, b"ERR invalid start ID for the interval" if begins else b"ERR invalid end ID for the interval")
+        reply_error(c, b"ERR invalid start ID for the interval" if begins else b"ERR invalid end ID for the interval")
         return False
     return True
 
@@ -438,16 +438,16 @@ cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consu
     return consumer_put(s, group, name, consumer)
 
 
-cdef void say_entry(Call* c, const Element* element) noexcept nogil:
+cdef void reply_entry(Call* c, const Element* element) noexcept nogil:
     cdef Reader r
     cdef uint64_t count
     r.at = element.value.bytes
     r.end = r.at + element.value.size
     r.bad = False
     count = take_number(&r)
-    say_array(c, 2)
-    say_id(c, id_in(element))
-    say_array(c, count)
+    reply_array(c, 2)
+    reply_id(c, id_in(element))
+    reply_array(c, count)
     while count and not c.lost:
-        say_bulk(c, take_bytes(&r))
+        reply_bulk(c, take_bytes(&r))
         count -= 1

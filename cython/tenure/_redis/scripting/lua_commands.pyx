@@ -13,7 +13,7 @@ from libc.string cimport memchr, strcmp, strlen
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command, date_of_time,
-    is_word, parse_integer, say_array, say_bulk, say_error, say_no_room, say_ok, say_simple, spell_integer,
+    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_no_room, reply_ok, reply_simple, spell_integer,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.keyspace_events cimport announce_command
@@ -45,42 +45,42 @@ cdef int raise_error(State* L, const char* text) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------- what connections know of
 
-cdef void say_time(Call* c) noexcept nogil:
+cdef void reply_time(Call* c) noexcept nogil:
     cdef char text[32]
     cdef Key number
     number.bytes = text
-    say_array(c, 2)
+    reply_array(c, 2)
     number.size = spell_integer(date_of_time(c, c.now_ms) // 1000, text)
-    say_bulk(c, number)
+    reply_bulk(c, number)
     number.size = spell_integer(date_of_time(c, c.now_ms) % 1000 * 1000, text)
-    say_bulk(c, number)
+    reply_bulk(c, number)
 
 
-cdef void say_select(Call* c) noexcept nogil:
+cdef void reply_select(Call* c) noexcept nogil:
     """For the rest of the script."""
     cdef int64_t database
     if not parse_integer(c.arguments[1], &database):
-        say_error(c, b"ERR value is not an integer or out of range")
+        reply_error(c, b"ERR value is not an integer or out of range")
     elif database < 0 or database >= OWN_DATABASE:
-        say_error(c, b"ERR DB index is out of range")
+        reply_error(c, b"ERR DB index is out of range")
     else:
         c.database = <uint32_t>database
-        say_ok(c)
+        reply_ok(c)
 
 
-cdef bint say_connection_command(Call* c) noexcept nogil:
+cdef bint reply_connection_command(Call* c) noexcept nogil:
     """Answer the few connection commands that scripts may use. False for any other."""
     cdef Key name = c.arguments[0]
     if is_word(name, b"time") and c.count == 1:
-        say_time(c)
+        reply_time(c)
     elif is_word(name, b"select") and c.count == 2:
-        say_select(c)
+        reply_select(c)
     elif is_word(name, b"echo") and c.count == 2:
-        say_bulk(c, c.arguments[1])
+        reply_bulk(c, c.arguments[1])
     elif is_word(name, b"ping") and c.count == 1:
-        say_simple(c, b"PONG")
+        reply_simple(c, b"PONG")
     elif is_word(name, b"ping") and c.count == 2:
-        say_bulk(c, c.arguments[1])
+        reply_bulk(c, c.arguments[1])
     else:
         return False
     return True
@@ -203,7 +203,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
     c.undecided = c.full = c.lost = False
     i.reply.clear()
     command = find_command(L, i, count)
-    if (command == NULL or command.run == NULL) and say_connection_command(c):
+    if (command == NULL or command.run == NULL) and reply_connection_command(c):
         return finish_call(L, i, raises)
     wrong = refusal(i, command, <uint32_t>count)
     if wrong == NULL and i.restricted:
@@ -229,7 +229,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
         return leave(L, i, OUTCOME_FULL)        # some of it may be changed already
     if c.full:
         i.reply.clear()
-        say_no_room(c)
+        reply_no_room(c)
     return finish_call(L, i, raises)
 
 

@@ -5,7 +5,7 @@ from tenure._redis.call cimport Call
 from tenure._redis.scripting.lua cimport State
 
 cdef enum:
-    REPLY_NAMES = 8             # upvalues of the function that calls say_value: see `push_reply_names`
+    REPLY_NAMES = 8             # upvalues of the function that calls reply_value: see `push_reply_names`
 
 # Pushes the value of one complete RESP2 or RESP3 reply.
 cdef void push_reply(State* L, const char* reply, size_t size) noexcept nogil
@@ -13,4 +13,4 @@ cdef void push_reply(State* L, const char* reply, size_t size) noexcept nogil
 cdef void push_error(State* L, const char* text, size_t size) noexcept nogil
 cdef void push_reply_names(State* L) noexcept nogil
 # Replies with the value on top, and pops it. `protocol`: what the script chose with setresp.
-cdef void say_value(State* L, Call* c, int protocol, int depth) noexcept nogil
+cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil

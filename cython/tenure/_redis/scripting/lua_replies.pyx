@@ -6,9 +6,9 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
 from libc.string cimport memchr, memcpy, strlen
 
-from tenure._net.resp cimport reply_bulk, reply_error, reply_raw
+from tenure._net.resp cimport emit_bulk, emit_error, emit_raw
 from tenure._redis.call cimport (
-    MOST_REPLY, say_array, say_array_around, say_boolean, say_float, say_integer, say_map_around, say_nil,
+    MOST_REPLY, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
 )
 from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, lua, pop
 from tenure._redis.scripting.lua_interpreter cimport interpreter_of
@@ -176,12 +176,12 @@ cdef int64_t whole(double value) noexcept nogil:
     return <int64_t>value
 
 
-cdef void say_line(State* L, Call* c, const char* sign) noexcept nogil:
+cdef void reply_line(State* L, Call* c, const char* sign) noexcept nogil:
     """Of the string on top, on one line, up to the first zero byte."""
     cdef size_t size, i, begin
     cdef const char* text = lua.tolstring(L, -1, &size)
     size = strlen(text)
-    if not reply_raw(c.reply, sign, 1) or not c.reply.reserve(c.reply.size + size + 2):
+    if not emit_raw(c.reply, sign, 1) or not c.reply.reserve(c.reply.size + size + 2):
         c.lost = True
         return
     begin = c.reply.size
@@ -190,18 +190,18 @@ cdef void say_line(State* L, Call* c, const char* sign) noexcept nogil:
         if c.reply.data[i] == c"\r" or c.reply.data[i] == c"\n":
             c.reply.data[i] = c" "
     c.reply.size += size
-    reply_raw(c.reply, b"\r\n", 2)
+    emit_raw(c.reply, b"\r\n", 2)
 
 
-cdef void say_error_of(State* L, Call* c) noexcept nogil:
+cdef void reply_error_of(State* L, Call* c) noexcept nogil:
     cdef size_t size
     cdef const char* text = lua.tolstring(L, -1, &size)
     while size and (text[size - 1] == c"\r" or text[size - 1] == c"\n"):
         size -= 1
-    c.lost = c.lost or not reply_error(c.reply, text, size)
+    c.lost = c.lost or not emit_error(c.reply, text, size)
 
 
-cdef bint say_verbatim(State* L, Call* c) noexcept nogil:
+cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
     """The table on top has a format and a string. False: it has not."""
     cdef const char* text
     cdef const char* format
@@ -216,11 +216,11 @@ cdef bint say_verbatim(State* L, Call* c) noexcept nogil:
         return False
     text = lua.tolstring(L, -1, &size)
     if c.protocol != 3:
-        c.lost = c.lost or not reply_bulk(c.reply, text, size)
+        c.lost = c.lost or not emit_bulk(c.reply, text, size)
     else:
         snprintf(head, sizeof(head), b"=%zu\r\n%.3s:", size + 4, format)
         c.lost = c.lost or not (
-            reply_raw(c.reply, head, strlen(head)) and reply_raw(c.reply, text, size) and reply_raw(c.reply, b"\r\n", 2))
+            emit_raw(c.reply, head, strlen(head)) and emit_raw(c.reply, text, size) and emit_raw(c.reply, b"\r\n", 2))
     pop(L, 1)
     return True
 
@@ -230,7 +230,7 @@ cdef void count_moved(State* L, Call* c, size_t begin) noexcept nogil:
     look_up(L, interpreter_of(L), <uint32_t>((c.reply.size - begin) >> 10))
 
 
-cdef void say_pairs(State* L, Call* c, int protocol, int depth, bint values) noexcept nogil:
+cdef void reply_pairs(State* L, Call* c, int protocol, int depth, bint values) noexcept nogil:
     """Of the table on top."""
     cdef size_t begin = c.reply.size
     cdef uint64_t count = 0
@@ -241,68 +241,68 @@ cdef void say_pairs(State* L, Call* c, int protocol, int depth, bint values) noe
             return
         if values:
             lua.pushvalue(L, -2)
-            say_value(L, c, protocol, depth)
-            say_value(L, c, protocol, depth)
+            reply_value(L, c, protocol, depth)
+            reply_value(L, c, protocol, depth)
         else:
             pop(L, 1)
             lua.pushvalue(L, -1)
-            say_value(L, c, protocol, depth)
+            reply_value(L, c, protocol, depth)
         count += 1
     count_moved(L, c, begin)
     if values:
-        say_map_around(c, begin, count)
+        reply_map_around(c, begin, count)
         return
-    say_array_around(c, begin, count)
+    reply_array_around(c, begin, count)
     if c.protocol == 3 and not c.lost:
         c.reply.data[begin] = c"~"
 
 
-cdef bint say_special(State* L, Call* c, int protocol, int depth) noexcept nogil:
+cdef bint reply_special(State* L, Call* c, int protocol, int depth) noexcept nogil:
     """Reply according to the field that marks the type of the table on top. False: it is a plain array."""
     if field(L, NAME_ERR) == LUA_STRING:
-        say_error_of(L, c)
+        reply_error_of(L, c)
         pop(L, 1)
         return True
     pop(L, 1)
     if field(L, NAME_OK) == LUA_STRING:
-        say_line(L, c, b"+")
+        reply_line(L, c, b"+")
         pop(L, 1)
         return True
     pop(L, 1)
     if field(L, NAME_DOUBLE) == LUA_NUMBER:
-        say_float(c, lua.tonumber(L, -1))
+        reply_float(c, lua.tonumber(L, -1))
         pop(L, 1)
         return True
     pop(L, 1)
     if field(L, NAME_BIG_NUMBER) == LUA_STRING:
         if c.protocol == 3:
-            say_line(L, c, b"(")
+            reply_line(L, c, b"(")
         else:
-            say_big_as_bulk(L, c)
+            reply_big_as_bulk(L, c)
         pop(L, 1)
         return True
     pop(L, 1)
-    if field(L, NAME_VERBATIM) == LUA_TABLE and say_verbatim(L, c):
+    if field(L, NAME_VERBATIM) == LUA_TABLE and reply_verbatim(L, c):
         pop(L, 1)
         return True
     pop(L, 1)
     if field(L, NAME_MAP) == LUA_TABLE:
-        say_pairs(L, c, protocol, depth, True)
+        reply_pairs(L, c, protocol, depth, True)
         pop(L, 1)
         return True
     pop(L, 1)
     if field(L, NAME_SET) == LUA_TABLE:
-        say_pairs(L, c, protocol, depth, False)
+        reply_pairs(L, c, protocol, depth, False)
         pop(L, 1)
         return True
     pop(L, 1)
     return False
 
 
-cdef void say_big_as_bulk(State* L, Call* c) noexcept nogil:
+cdef void reply_big_as_bulk(State* L, Call* c) noexcept nogil:
     cdef size_t size, i, begin
     cdef const char* text = lua.tolstring(L, -1, &size)
-    if not reply_bulk(c.reply, text, size):
+    if not emit_bulk(c.reply, text, size):
         c.lost = True
         return
     begin = c.reply.size - size - 2
@@ -311,48 +311,48 @@ cdef void say_big_as_bulk(State* L, Call* c) noexcept nogil:
             c.reply.data[i] = c" "
 
 
-cdef void say_elements(State* L, Call* c, int protocol, int depth) noexcept nogil:
+cdef void reply_elements(State* L, Call* c, int protocol, int depth) noexcept nogil:
     """Reply with the elements of the table on top, up to the first nil."""
     cdef size_t expected = lua.objlen(L, -1), begin = c.reply.size, body
     cdef size_t count = 0
-    say_array(c, expected)
+    reply_array(c, expected)
     body = c.reply.size
     while not c.lost:
         lua.rawgeti(L, -1, <int>(count + 1))
         if lua.type(L, -1) == LUA_NIL:
             pop(L, 1)
             break
-        say_value(L, c, protocol, depth)
+        reply_value(L, c, protocol, depth)
         count += 1
     if count != expected and not c.lost:
         count_moved(L, c, begin)
         c.reply.remove(begin, body - begin)
-        say_array_around(c, begin, count)
+        reply_array_around(c, begin, count)
 
 
-cdef void say_value(State* L, Call* c, int protocol, int depth) noexcept nogil:
+cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil:
     cdef int type = lua.type(L, -1)
     cdef const char* text
     cdef size_t size
     if type == LUA_STRING:
         text = lua.tolstring(L, -1, &size)
-        c.lost = c.lost or not reply_bulk(c.reply, text, size)
+        c.lost = c.lost or not emit_bulk(c.reply, text, size)
     elif type == LUA_NUMBER:
-        say_integer(c, whole(lua.tonumber(L, -1)))
+        reply_integer(c, whole(lua.tonumber(L, -1)))
     elif type == LUA_BOOLEAN:
         if protocol == 3:
-            say_boolean(c, lua.toboolean(L, -1))
+            reply_boolean(c, lua.toboolean(L, -1))
         elif lua.toboolean(L, -1):
-            say_integer(c, 1)
+            reply_integer(c, 1)
         else:
-            say_nil(c)
+            reply_nil(c)
     elif type != LUA_TABLE:
-        say_nil(c)
+        reply_nil(c)
     elif depth >= MOST_DEPTH or not lua.checkstack(L, 4):
-        c.lost = c.lost or not reply_error(c.reply, b"ERR reached lua stack limit", 27)
+        c.lost = c.lost or not emit_error(c.reply, b"ERR reached lua stack limit", 27)
     else:
         look_up(L, interpreter_of(L), 1)        # a table may be returned any number of times, even inside itself
-        if not say_special(L, c, protocol, depth + 1):
-            say_elements(L, c, protocol, depth + 1)
+        if not reply_special(L, c, protocol, depth + 1):
+            reply_elements(L, c, protocol, depth + 1)
     c.lost = c.lost or c.reply.size > MOST_REPLY
     pop(L, 1)

@@ -509,7 +509,7 @@ cdef int end_loading(State* L) noexcept nogil:
     return 0
 
 
-cdef void say_wrong(Interpreter* i, const Compile* c, bint ran) noexcept nogil:
+cdef void reply_wrong(Interpreter* i, const Compile* c, bint ran) noexcept nogil:
     """Copy the error on the stack into `i.text`."""
     cdef const char* text = b""
     cdef size_t size = 0
@@ -548,7 +548,7 @@ cdef int add_script(Interpreter* i, Key sha, Key text, uint32_t body, uint32_t f
     failed = lua.cpcall(i.main, compile_script, &c) != 0
     ran = i.loading
     if failed:
-        say_wrong(i, &c, ran)
+        reply_wrong(i, &c, ran)
     lua.settop(i.main, 0)
     if ran:
         lua.cpcall(i.main, end_loading, NULL)

@@ -5,13 +5,13 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport reply_error
+from tenure._net.resp cimport emit_error
 from tenure._redis.call cimport Call
 from tenure._redis.scripting.lua cimport (
     LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Place, lua, pop,
 )
 from tenure._redis.scripting.lua_interpreter cimport OUTCOME_OPEN, Interpreter, interpreter_of
-from tenure._redis.scripting.lua_replies cimport say_value
+from tenure._redis.scripting.lua_replies cimport reply_value
 
 
 cdef void push_arguments(State* L, Call* c, uint32_t begin, uint32_t end) noexcept nogil:
@@ -127,7 +127,7 @@ cdef int end_script(State* L) noexcept nogil:
         return 0
     lua.settop(L, 2)
     if lua.toboolean(L, 1):
-        say_value(L, i.call, i.inner.protocol, 0)
+        reply_value(L, i.call, i.inner.protocol, 0)
         return 0
     if not i.failed:            # Lua calls no error handler when it is out of memory
         i.text.clear()
@@ -137,5 +137,5 @@ cdef int end_script(State* L) noexcept nogil:
         text = lua.tolstring(L, 2, &size)
         if text != NULL:
             put(&i.text, text, size)
-    i.call.lost = i.call.lost or not reply_error(i.call.reply, i.text.data, i.text.size)
+    i.call.lost = i.call.lost or not emit_error(i.call.reply, i.text.data, i.text.size)
     return 0

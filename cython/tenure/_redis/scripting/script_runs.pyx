@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._redis.call cimport parse_integer, say_error, say_ok
+from tenure._redis.call cimport parse_integer, reply_error, reply_ok
 from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, Place, State, lua, lua_missing
 from tenure._redis.scripting.lua_commands cimport raise_error
 from tenure._redis.scripting.lua_interpreter cimport (
@@ -74,14 +74,14 @@ cdef void check_clock(State* L, Place* place) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ around it
 
-cdef void say_ended(Call* c, Interpreter* i, Outcome outcome) noexcept nogil:
+cdef void reply_ended(Call* c, Interpreter* i, Outcome outcome) noexcept nogil:
     if outcome == OUTCOME_UNDECIDED:
         c.undecided = True
     elif outcome == OUTCOME_FULL:
         c.full = True
     else:
         c.undone = True
-        say_error(c, b"ERR Script ran for too long and was ended. Nothing of it stays." if outcome == OUTCOME_LATE else (
+        reply_error(c, b"ERR Script ran for too long and was ended. Nothing of it stays." if outcome == OUTCOME_LATE else (
             b"ERR Script killed by user with SCRIPT KILL. Nothing of it stays."))
 
 
@@ -99,9 +99,9 @@ cdef void go_on(Call* c, Interpreter* i) noexcept nogil:
     if i.outcome != OUTCOME_OPEN or status != LUA_DONE:
         c.reply.size = before
         if i.outcome != OUTCOME_OPEN:
-            say_ended(c, i, i.outcome)
+            reply_ended(c, i, i.outcome)
         else:                   # outside the handler for a script's own errors
-            say_error(c, b"ERR Error running script: not enough memory")
+            reply_error(c, b"ERR Error running script: not enough memory")
     if status == LUA_DONE:
         lua.settop(i.thread, 0)
     else:
@@ -121,12 +121,12 @@ cdef const char* busy_with(const Call* paused) noexcept nogil:
 cdef void kill_script(Call* c, bint of_library) noexcept nogil:
     cdef Interpreter* i = <Interpreter*>c.paused_call.paused if c.paused_call != NULL else NULL
     if i == NULL:
-        say_error(c, b"NOTBUSY No scripts in execution right now.")
+        reply_error(c, b"NOTBUSY No scripts in execution right now.")
     elif i.scripts.data[i.script].is_library != of_library:
-        say_error(c, busy_text(i))
+        reply_error(c, busy_text(i))
     else:
         i.killed = True
-        say_ok(c)
+        reply_ok(c)
 
 
 cdef void resume_script(Call* c, bint give_up) noexcept nogil:
@@ -135,7 +135,7 @@ cdef void resume_script(Call* c, bint give_up) noexcept nogil:
     c.paused = NULL
     i.call = c
     if give_up or i.killed:
-        say_ended(c, i, OUTCOME_GIVEN_UP)
+        reply_ended(c, i, OUTCOME_GIVEN_UP)
         renew_thread(i)
         give_interpreter(i)
     else:
@@ -148,11 +148,11 @@ cdef Interpreter* interpreter_for(Call* c) noexcept nogil:
     cdef uint64_t version
     cdef Interpreter* i
     if lua_missing() != NULL:
-        say_error(c, lua_missing())
+        reply_error(c, lua_missing())
         return NULL
     i = take_interpreter(check_clock)
     if i == NULL:
-        say_error(c, b"ERR no memory for a script")
+        reply_error(c, b"ERR no memory for a script")
         return NULL
     i.outcome = OUTCOME_OPEN
     i.killed = False
@@ -160,7 +160,7 @@ cdef Interpreter* interpreter_for(Call* c) noexcept nogil:
     i.restricted = c.for_user.size != 0
     if i.restricted and not user_read(&i.user, line_of(users_in(c.base, c.root, &version), c.for_user)):
         give_interpreter(i)
-        say_error(c, b"ERR no memory for a script")
+        reply_error(c, b"ERR no memory for a script")
         return NULL
     i.began_ns = clock_monotonic_ns()
     i.slice_end_ns = i.began_ns + SLICE_NS
@@ -191,7 +191,7 @@ cdef void run_script(
     if wrong == NULL and not i.name.reserve(name.size + 1):
         wrong = b"ERR no memory for a script"
     if wrong != NULL:
-        say_error(c, wrong)
+        reply_error(c, wrong)
         give_interpreter(i)
         return
     if c.store == NULL and i.scripts.data[script].writes and not (read_only or flags & SCRIPT_NO_WRITES):
@@ -237,11 +237,11 @@ cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil:
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil:
     cdef int64_t value
     if not parse_integer(c.arguments[2], &value):
-        say_error(c, no_number)
+        reply_error(c, no_number)
     elif value > <int64_t>c.count - 3:
-        say_error(c, b"ERR Number of keys can't be greater than number of args")
+        reply_error(c, b"ERR Number of keys can't be greater than number of args")
     elif value < 0:
-        say_error(c, b"ERR Number of keys can't be negative")
+        reply_error(c, b"ERR Number of keys can't be negative")
     else:
         count[0] = <uint32_t>value
         return True

@@ -11,7 +11,7 @@ from tenure._core.sha256 cimport sha256_text
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_GROWS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_SESSION, FLAG_WRITE, GROUP_SERVER, Call, Command, changed,
-    is_word, say_error, say_integer, say_ok,
+    is_word, reply_error, reply_integer, reply_ok,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._redis.users.categories cimport category_of
@@ -367,7 +367,7 @@ cdef bint keep(Call* c, const Vec[char]* text) noexcept nogil:
         value.bytes = text.data
         value.size = <uint32_t>text.size
     if text.size > MOST_TEXT:
-        say_error(c, b"ERR the rules of all users together are too long")
+        reply_error(c, b"ERR the rules of all users together are too long")
         return False
     return changed(c, put_string(&c.store.head, OWN_DATABASE, key_from(b"users"), 0, value))
 
@@ -391,7 +391,7 @@ cdef void set_user(Call* c) noexcept nogil:
     cdef const char* wrong = NULL
     cdef uint32_t i
     if not is_name(c.arguments[1]):
-        say_error(c, b"ERR Usernames can't contain spaces or null characters")
+        reply_error(c, b"ERR Usernames can't contain spaces or null characters")
         return
     open_draft(&d, users, c.arguments[1])
     for i in range(2, c.count):
@@ -400,15 +400,15 @@ cdef void set_user(Call* c) noexcept nogil:
             snprintf(
                 text, sizeof(text), b"ERR Error in ACL SETUSER modifier '%.*s': %s",
                 <int>min(c.arguments[i].size, <uint32_t>128), c.arguments[i].bytes, wrong)
-            say_error(c, text)
+            reply_error(c, text)
             break
     if wrong == NULL:
         memset(&lines, 0, sizeof(lines))
         rewrite(&d, users, True, &lines)
         if d.lost:
-            say_error(c, b"ERR no memory for another user")
+            reply_error(c, b"ERR no memory for another user")
         elif keep(c, &lines):
-            say_ok(c)
+            reply_ok(c)
         lines.release()
     release_draft(&d)
 
@@ -422,7 +422,7 @@ cdef void drop_users(Call* c) noexcept nogil:
     cdef uint32_t i
     for i in range(1, c.count):
         if is_default(c.arguments[i]):
-            say_error(c, b"ERR The 'default' user cannot be removed")
+            reply_error(c, b"ERR The 'default' user cannot be removed")
             return
     memset(&d, 0, sizeof(d))
     for i in range(1, c.count):
@@ -439,7 +439,7 @@ cdef void drop_users(Call* c) noexcept nogil:
             return
         lines.release()
         gone += 1
-    say_integer(c, gone)
+    reply_integer(c, gone)
 
 
 declare(b"tenure.user", set_user, -2, FLAG_WRITE | FLAG_GROWS | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0,

@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memchr, memcpy, strlen
 
-from tenure._net.resp cimport reply_array, reply_bulk, reply_error, reply_raw, resp_format, resp_integer, resp_is
+from tenure._net.resp cimport emit_array, emit_bulk, emit_error, emit_raw, resp_format, resp_integer, resp_is
 from tenure._net.socket cimport SHUT_RDWR, shutdown
 
 cdef enum:
@@ -11,11 +11,11 @@ cdef enum:
 
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil:
-    return reply_error(out, text, strlen(text))
+    return emit_error(out, text, strlen(text))
 
 
 cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil:
-    return reply_bulk(out, text, strlen(text))
+    return emit_bulk(out, text, strlen(text))
 
 
 cdef bint is_word(const Key* argument, const char* word) noexcept nogil:
@@ -38,14 +38,14 @@ cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, 
             text[size] = subcommand[i] + 32 if c"A" <= subcommand[i] <= c"Z" else subcommand[i]
             size += 1
     size = append(text, size, b"' command", 9)
-    return reply_error(out, text, size)
+    return emit_error(out, text, size)
 
 
 cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil:
     """Almost every command has a HELP subcommand, so it is handled here."""
     cdef char text[320]
     if is_word(subcommand, b"help"):
-        return reply_array(out, 1) and bulk_text(
+        return emit_array(out, 1) and bulk_text(
             out, b"as in Redis 7.0; `docs/redis.md` has each subcommand, and what is different")
     cdef size_t size = append(text, 0, b"ERR unknown subcommand '", 24), i
     size = append(text, size, subcommand.bytes, min(<size_t>subcommand.size, <size_t>SHOWN_BYTES))
@@ -54,17 +54,17 @@ cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* sub
         text[size] = command[i] - 32
         size += 1
     size = append(text, size, b" HELP.", 6)
-    return reply_error(out, text, size)
+    return emit_error(out, text, size)
 
 
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil:
-    return reply_raw(out, text, strlen(text))
+    return emit_raw(out, text, strlen(text))
 
 
 cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil:
     cdef char digits[20]
     cdef uint32_t size = resp_format(value, digits)
-    return reply_raw(out, digits, size)
+    return emit_raw(out, digits, size)
 
 
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil:
