@@ -22,7 +22,7 @@ from libc.string cimport memset
 cimport tenure.capi as capi
 from tenure._core.blob cimport Blob, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.evaluation cimport EVALUATION_DONE, MOST_TOGETHER, Committed
+from tenure._core.evaluation cimport EVALUATION_DONE, MAX_TOGETHER, Committed
 from tenure._core.fence cimport Fence, fence
 from tenure._core.posix cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
@@ -49,7 +49,7 @@ READ = SUBMIT_READ
 WRITE = SUBMIT_PROPOSE
 
 cdef enum:
-    MAX_TOGETHER = 4096
+    MAX_CALLERS = 4096
     TAKEN = 256
     CALL_LIMIT_NS = 5000000000
 
@@ -252,7 +252,7 @@ cdef struct Together:
     size_t open_calls
     uint64_t completed
     uint64_t failed
-    int64_t began[MAX_TOGETHER]     # by caller
+    int64_t began[MAX_CALLERS]     # by caller
     int64_t* latencies
     size_t latencies_limit
 
@@ -338,7 +338,7 @@ def together(
     cdef int64_t elapsed_ns
     cdef uint64_t batches, jobs
     require_running(core)
-    if not 1 <= callers <= MAX_TOGETHER or (kind == SUBMIT_PROPOSE and commands is None):
+    if not 1 <= callers <= MAX_CALLERS or (kind == SUBMIT_PROPOSE and commands is None):
         raise ValueError("between 1 and 4096 callers, and commands for writes")
     t = <Together*>calloc(1, sizeof(Together))
     if t == NULL:
@@ -348,7 +348,7 @@ def together(
     t.inbox = inbox_new()
     try:
         if (
-            t.inbox == NULL or t.epoll_fd < 0 or not queue_open(&t.inbox.queue, 2 * MAX_TOGETHER)
+            t.inbox == NULL or t.epoll_fd < 0 or not queue_open(&t.inbox.queue, 2 * MAX_CALLERS)
             or loop_wakeup_open(&t.inbox.wakeup) != 0 or not watch_inbox(t)
         ):
             raise MemoryError("no memory for an inbox")
@@ -379,7 +379,7 @@ def together(
 
 cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size_t count) noexcept nogil:
     """Apply `count` entries, of which the first has this index, as a member does when that many are committed."""
-    cdef Committed entries[MOST_TOGETHER]
+    cdef Committed entries[MAX_TOGETHER]
     cdef Blob* result = NULL
     cdef size_t i
     if count == 1:
@@ -395,7 +395,7 @@ def apply_all(KeyValueMachine machine not None, Commands commands not None, *, b
     """Nanoseconds to apply what was `evaluated` to a machine that no host has: as a backlog, or as entries that come singly."""
     cdef StateMachine* target = &machine.machine
     cdef int64_t begin_ns, end_ns
-    cdef size_t at = 0, step = 1 if singly else <size_t>MOST_TOGETHER
+    cdef size_t at = 0, step = 1 if singly else <size_t>MAX_TOGETHER
     cdef bint applied = True
     if machine.machine.self == NULL:
         raise ValueError("a host runs this machine")

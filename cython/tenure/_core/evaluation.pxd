@@ -21,7 +21,7 @@ cdef enum EvaluationCode:
     EVALUATION_TOO_LARGE = 5    # it would make a value above the limit: nothing was changed
 
 cdef enum:
-    MOST_TOGETHER = 256         # entries in one call of `apply_together`
+    MAX_TOGETHER = 256         # entries in one call of `apply_together`
 
 cdef struct Committed:
     # An entry of the log.

@@ -25,11 +25,11 @@ from tenure.errors import TenureError
 
 cdef enum:
     LONGEST = 1 << 16           # bytes of a request
-    MOST_TABLES = 1024          # whose layouts are kept
+    MAX_TABLES = 1024          # whose layouts are kept
     RECORD_HEADER = 5           # before an item's JSON
     NAMED_DIGITS = 36           # the constant part of a request id; 16 counting digits follow
-    MOST_HEAD = 512             # of an answer
-    MOST_HEADERS = 32           # of a request
+    MAX_HEAD = 512             # of an answer
+    MAX_HEADERS = 32           # of a request
 
 cdef struct Attribute:
     Text name
@@ -41,7 +41,7 @@ cdef struct Request:
     const char* end
     Py_ssize_t length           # the declared body length; -1: not declared
     bint gets_item
-    Header headers[MOST_HEADERS]
+    Header headers[MAX_HEADERS]
     int header_count
     Text table
     Attribute key[2]
@@ -92,7 +92,7 @@ cdef bint read_header(Request* r) noexcept nogil:
     value.size = r.at - value.at
     if value.size == 0 or value.at[value.size - 1] == c" " or not takes(r, b"\r\n"):
         return False
-    if r.header_count == MOST_HEADERS:
+    if r.header_count == MAX_HEADERS:
         return False
     r.headers[r.header_count].name = name
     r.headers[r.header_count].value = value
@@ -267,7 +267,7 @@ cdef class PointReads:
             return None
         found = self.layouts.get(record)
         if found is None:
-            if len(self.layouts) >= MOST_TABLES:
+            if len(self.layouts) >= MAX_TABLES:
                 self.layouts.clear()
             found = self.layouts[record] = self.layout(record)
         return found
@@ -311,10 +311,10 @@ cdef class PointReads:
         return self.date
 
     cdef bytes with_head(self, bytes body):
-        cdef char head[MOST_HEAD]
+        cdef char head[MAX_HEAD]
         cdef Py_ssize_t size = len(body)
         cdef int head_size = snprintf(
-            head, MOST_HEAD,
+            head, MAX_HEAD,
             b"HTTP/1.1 200 OK\r\ndate: %s\r\nx-amzn-requestid: %s%016llX\r\ncontent-type: application/x-amz-json-1.0\r\n"
             b"x-amz-crc32: %u\r\ncontent-length: %zd\r\n\r\n",
             PyBytes_AsString(self.date_now()), PyBytes_AsString(self.name), <unsigned long long>self.answers,

@@ -23,7 +23,7 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     SIGNATURE = SHA256_LETTERS
-    MOST_KEPT = 256             # signers, and instants
+    MAX_KEPT = 256             # signers, and instants
 
 
 cdef bint says(Text text, const char* word) noexcept nogil:
@@ -69,7 +69,7 @@ cdef bint add_headers(Sha256* hash, tuple names, const Header* headers, int coun
 
 cdef int keep(dict kept, bytes name, what) except -1:
     if name not in kept:
-        if len(kept) >= MOST_KEPT:
+        if len(kept) >= MAX_KEPT:
             kept.clear()
         kept[name] = what
     return 0

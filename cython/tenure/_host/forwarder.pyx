@@ -46,14 +46,16 @@ from tenure._net.transport cimport PeerStatistics, transport_send_data, transpor
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._store.deduplication cimport MOST_HEAD_BYTES, REPEATED_MS, number_in_line, dedup_head, dedup_join, dedup_repetition
+from tenure._store.deduplication cimport (
+    MAX_HEAD_BYTES, REPEATED_MS, dedup_head, dedup_join, dedup_repetition, number_in_line,
+)
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
     PATIENCE_NS = 200000000
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    MOST_LOST = 2
+    MAX_LOST = 2
     # The wait for answers of a lost peer, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
@@ -72,7 +74,7 @@ cdef struct ForwardHead:
 
 cdef struct NumberedHead:
     ForwardHead forward
-    char once[MOST_HEAD_BYTES]
+    char once[MAX_HEAD_BYTES]
 
 cdef struct AnswerHead:
     uint64_t incarnation
@@ -186,7 +188,7 @@ cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) no
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
     """Build the request for a local evaluation. Null without memory."""
-    cdef char head[MOST_HEAD_BYTES]
+    cdef char head[MAX_HEAD_BYTES]
     if d.dedup_number == 0:
         return blob_retain(d.command)
     return dedup_join(head, write_number(f, d, head), d.command)
@@ -279,7 +281,7 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
     d.doubted_term = d.term
     if d.doubted_ns == 0:
         d.doubted_ns = d.forwarder.awake_ns
-    return d.flags & REPEATABLE or (d.flags & ONCE and d.lost <= MOST_LOST)
+    return d.flags & REPEATABLE or (d.flags & ONCE and d.lost <= MAX_LOST)
 
 
 cdef bint mark_repetition(Delivery* d) noexcept nogil:
@@ -353,7 +355,7 @@ cdef void admit(Forwarder* f, Delivery* d) noexcept nogil:
     d.number = f.last_number
     if f.closing or f.member.raft.failed != OK:
         refuse(d, code_of_the_end(f))
-    elif <uint64_t>d.command.size + (MOST_HEAD_BYTES if d.flags & NUMBERED else 0) > f.member.raft.config.max_entry_bytes:
+    elif <uint64_t>d.command.size + (MAX_HEAD_BYTES if d.flags & NUMBERED else 0) > f.member.raft.config.max_entry_bytes:
         refuse(d, ERR_TOO_LARGE)
     elif f.waiting_bytes + d.command.size > WAITING_BYTES or not f.waiting.push(d):
         refuse(d, ERR_OVERLOADED)

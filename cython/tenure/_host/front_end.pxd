@@ -19,7 +19,7 @@ from tenure._net.transport cimport Transport
 
 cdef enum:
     FIRST_FRONT_TAG = 0x60      # the top byte of front end n's epoll tokens is this + n
-    MOST_FRONT_ENDS = 8
+    MAX_FRONT_ENDS = 8
     FIRST_FRONT_DATA = 0x100    # front end n owns the 16 data frame kinds from this + 16 n
 
 cdef struct HostPlace:

@@ -7,7 +7,7 @@ from tenure._core.posix cimport pthread_t
 from tenure._core.queue cimport Queue
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport LoopWakeup, Wakeup
-from tenure._host.front_end cimport MOST_FRONT_ENDS, FrontCalls
+from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontCalls
 from tenure._host.log_writer cimport Writer
 from tenure._host.member cimport Member
 from tenure._host.peers.identity cimport Identity
@@ -20,7 +20,7 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.wal cimport Wal
 
 cdef enum:
-    MOST_GROUPS = 1024          # of a host
+    MAX_GROUPS = 1024          # of a host
 
 cdef struct HostConfig:
     int64_t tick_ns
@@ -58,7 +58,7 @@ cdef struct Host:
     Directory* directory
     Wal* wal
     Writer* writer
-    FrontCalls fronts[MOST_FRONT_ENDS]
+    FrontCalls fronts[MAX_FRONT_ENDS]
     uint32_t fronts_count
     Snapshotter* snapshotter
     Vec[Replica] replicas       # indexed by group number

@@ -19,7 +19,7 @@ from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
-    MOST_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
+    MAX_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
     IDLE_CHECK_NS = 1000000000
 
 
@@ -47,7 +47,7 @@ cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
 
 cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     cdef uint32_t group = 0
-    cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MOST_SEGMENTS
+    cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MAX_SEGMENTS
     # relaxed: the loop polls this, and a stale value costs at most a snapshot
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 

@@ -18,7 +18,7 @@ from libc.string cimport memcpy, memset
 from tenure._core.applied_index cimport applied_fail, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
-from tenure._core.evaluation cimport MOST_TOGETHER, Committed
+from tenure._core.evaluation cimport MAX_TOGETHER, Committed
 from tenure._core.lease cimport lease_close, lease_release
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport wakeup_notify
@@ -57,27 +57,9 @@ from tenure._raft.raft cimport (
 )
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport (
-    ENTRY_CONF_CHANGE,
-    ENTRY_CONF_CHANGE_V2,
-    ENTRY_NORMAL,
-    ERR_INVARIANT,
-    ERR_MEMORY,
-    ERR_OVERLOADED,
-    ERR_STEPPED_DOWN,
-    ERR_TOO_LARGE,
-    LEADER,
-    MAX_MEMBERS,
-    OK,
-    ConfChange,
-    Configuration,
-    Entry,
-    Message,
-    Ready,
-    Snapshot,
-    entry_bytes,
-    is_change,
-    messages_release,
-    ready_release,
+    ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN,
+    ERR_TOO_LARGE, LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes,
+    is_change, messages_release, ready_release,
 )
 
 cdef enum:
@@ -643,9 +625,9 @@ cdef inline bint is_command(const Entry* entry) noexcept nogil:
 
 cdef size_t apply_together(Member* m, int64_t deadline_ns) noexcept nogil:
     """Offer the machine the next command and those that follow it directly. Returns how many it applied."""
-    cdef Committed entries[MOST_TOGETHER]
+    cdef Committed entries[MAX_TOGETHER]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
-    cdef size_t count = 0, most = min(m.to_apply.size - m.apply_head, <size_t>MOST_TOGETHER)
+    cdef size_t count = 0, most = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER)
     while count < most and is_command(&waiting[count]):
         entries[count].index = waiting[count].index
         entries[count].bytes = waiting[count].data.bytes()

@@ -32,8 +32,8 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    BATCH_MOST_ENTRIES = 1024
-    BATCH_MOST_BYTES = 1 << 20  # and one entry more: they are copied for Python
+    BATCH_MAX_ENTRIES = 1024
+    BATCH_MAX_BYTES = 1 << 20  # and one entry more: they are copied for Python
 
 
 # ------------------------------------------------------------------------------------------------------ dumps and loads
@@ -169,7 +169,7 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
     cdef size_t bytes = 0
     cdef Entry entry
     cdef int verdict
-    while m.python.handed < last and batch.entries.size < BATCH_MOST_ENTRIES and bytes < BATCH_MOST_BYTES:
+    while m.python.handed < last and batch.entries.size < BATCH_MAX_ENTRIES and bytes < BATCH_MAX_BYTES:
         verdict = skip_decision(m, m.python.handed + 1)
         if verdict == DECISION_PENDING:
             break

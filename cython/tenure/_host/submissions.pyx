@@ -17,7 +17,7 @@ from tenure._host.divergence cimport divergence_add
 from tenure._host.evaluator cimport evaluator_propose
 from tenure._host.forwarder cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE, forwarder_submit
 from tenure._host.gauges cimport gauge_set
-from tenure._host.host_state cimport MOST_GROUPS, Host, replica_of
+from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_applied, member_change,
     member_fail, member_members, member_propose, member_read,
@@ -204,7 +204,7 @@ cdef void take_credentials(Host* host, const Submission* s) noexcept nogil:
 cdef void sort_by_groups(Host* host, Submission** taken, size_t count) noexcept nogil:
     """Sort submissions stably by group, so that each group's proposals become one append."""
     cdef Submission* sorted_[MAX_SUBMISSIONS]
-    cdef uint32_t begin[MOST_GROUPS + 1]
+    cdef uint32_t begin[MAX_GROUPS + 1]
     cdef size_t i
     memset(begin, 0, sizeof(uint32_t) * (host.replicas.size + 1))
     for i in range(count):

@@ -15,15 +15,15 @@ from tenure._core.blob cimport BlobBlock, blob_block_add, blob_block_new, blob_b
 from tenure._core.vec cimport Vec
 from tenure._net.wire cimport wire_get16, wire_get32, wire_get64, wire_put32, wire_put64
 from tenure._raft.types cimport (
-    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_READ_INDEX_RESP, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration,
-    Entry, Snapshot, entry_bytes, message_release,
+    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_READ_INDEX_RESP, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration, Entry,
+    Snapshot, entry_bytes, message_release,
 )
 
 cdef enum:
     SCALARS_BYTES = 160
     TIME_FIELDS_BYTES = 16
     ALL_FIELDS_BYTES = 40           # with the three fields for freshness
-    MOST_FIELDS_BYTES = 4096        # a later build may have more, within reason
+    MAX_FIELDS_BYTES = 4096        # a later build may have more, within reason
     TO_VOTER = 128
     ENTRY_HEADER_BYTES = 24
     SNAPSHOT_HEADER_BYTES = 24
@@ -220,7 +220,7 @@ cdef const char* get_more_fields(const char* at, const char* end, Message* into)
         return NULL
     size = wire_get32(at)
     at += 4
-    if size > MOST_FIELDS_BYTES or size % 8 != 0 or end - at < size:
+    if size > MAX_FIELDS_BYTES or size % 8 != 0 or end - at < size:
         return NULL
     if size >= 8:
         into.time_ns = <int64_t>wire_get64(at)

@@ -32,7 +32,7 @@ cdef enum:
     HANDSHAKE = 0x16
     UNEXPECTED_END = 294            # a reason of OpenSSL 3; before, the same is a failed system call
     SESSIONS_BYTES = 6
-    MOST_BYTES = 1 << 30            # per call: the library's counts are ints
+    MAX_BYTES = 1 << 30            # per call: the library's counts are ints
 
 cdef const unsigned char* CIPHER = b"\x13\x01"            # TLS_AES_128_GCM_SHA256, for members with a secret
 # An external key counts as a session, and a side that verifies its peer resumes sessions only within a named context.
@@ -299,7 +299,7 @@ cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil:
     if tls.state != TLS_SECURE:
         return 0 if tls.state == TLS_ENDED else fail_with(EPROTO)
     openssl().ERR_clear_error()
-    count = openssl().SSL_read(tls.ssl, into, <int>min(room, <size_t>MOST_BYTES))
+    count = openssl().SSL_read(tls.ssl, into, <int>min(room, <size_t>MAX_BYTES))
     return count if count > 0 else judge(tls, count)
 
 
@@ -309,7 +309,7 @@ cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil:
     if tls.state != TLS_SECURE and tls.state != TLS_ENDED:
         return fail_with(EAGAIN if tls.state < TLS_SECURE else EPROTO)
     openssl().ERR_clear_error()
-    sent = openssl().SSL_write(tls.ssl, bytes, <int>min(count, <size_t>MOST_BYTES))
+    sent = openssl().SSL_write(tls.ssl, bytes, <int>min(count, <size_t>MAX_BYTES))
     return sent if sent > 0 else judge(tls, sent)
 
 

@@ -18,7 +18,7 @@ from tenure._store.store cimport Store
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    MOST_REPLY = 256 << 20      # the limit of one reply; a command that exceeds it is `lost`
+    MAX_REPLY = 256 << 20      # the limit of one reply; a command that exceeds it is `lost`
 
 cdef enum CommandFlags:
     FLAG_WRITE = 1 << 0         # may change the state

@@ -213,7 +213,7 @@ cdef bint take_float(Call* c, Key argument, double* value) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ replies
 
 cdef inline void said(Call* c, bint done) noexcept nogil:
-    c.lost = c.lost or not done or c.reply.size > MOST_REPLY
+    c.lost = c.lost or not done or c.reply.size > MAX_REPLY
 
 
 cdef void reply_ok(Call* c) noexcept nogil:
@@ -229,7 +229,7 @@ cdef void reply_integer(Call* c, int64_t value) noexcept nogil:
 
 
 cdef void reply_bulk(Call* c, Key bytes) noexcept nogil:
-    if c.reply.size <= MOST_REPLY:
+    if c.reply.size <= MAX_REPLY:
         said(c, emit_bulk(c.reply, bytes.bytes, bytes.size))
 
 

@@ -28,7 +28,7 @@ cdef enum:
     IS_WATCH = 0x40
     PART_REPLY = 0
     PART_COMMAND = 1
-    MOST_ANSWER = 32 << 20      # bytes, or the largest value
+    MAX_ANSWER = 32 << 20      # bytes, or the largest value
     ANSWER_HEAD = 1 << 16       # ... plus its framing in a reply or a dump
 
 cdef const char* ABORTED
@@ -361,7 +361,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
 cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept nogil:
     """Check the size: a follower's client gets its reply in one message."""
     cdef const char* refusal = b"-ERR the command was executed, but its reply is too large: ask for less at once\r\n"
-    if code == EVALUATION_DONE and answer.size > max(<uint64_t>MOST_ANSWER, store.head.most_value) + ANSWER_HEAD:
+    if code == EVALUATION_DONE and answer.size > max(<uint64_t>MAX_ANSWER, store.head.most_value) + ANSWER_HEAD:
         answer.clear()
         emit_raw(answer, refusal, strlen(refusal))
     return code

@@ -7,7 +7,7 @@ from tenure._store.node cimport Key
 
 cdef enum:
     ALL_DATABASES = 0xFF        # of flush: those that clients choose from
-    MOST_VALUE = 1 << 29        # bytes, as with Redis: what any build may have stored
+    MAX_VALUE = 1 << 29        # bytes, as with Redis: what any build may have stored
 
 cdef enum Effect:
     # These numbers are stored in logs, so their meanings must never change.

@@ -63,7 +63,7 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
         c.number = take_number(r)
         c.gone = take_number(r)
         c.value = take_bytes(r)
-        r.bad = r.bad or c.number + c.value.size > MOST_VALUE or c.number > MOST_VALUE
+        r.bad = r.bad or c.number + c.value.size > MAX_VALUE or c.number > MAX_VALUE
     elif c.kind == EFFECT_ELEMENT:
         c.other = take_database(r, TYPE_STREAM + 1)
         r.bad = r.bad or c.other <= TYPE_STRING

@@ -47,7 +47,7 @@ cdef enum:
     DIGEST_BITS = 24
     HEAD_NAME = 3               # the language (machine.pxd)
     HEAD_BYTES = 9              # language and session
-    MOST_HEAD_BYTES = 29        # ... and two numbers
+    MAX_HEAD_BYTES = 29        # ... and two numbers
     SESSION_MS = 86400000       # a session's lifetime after its last stored answer
     # The retry period after it may have been executed, by a clock that counts during a suspend.
     REPEATED_MS = 43200000
@@ -137,5 +137,5 @@ cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noe
 
 
 cdef inline Blob* dedup_new(uint64_t session, uint64_t number, uint64_t below, bint repeated, Blob* request) noexcept nogil:
-    cdef char head[MOST_HEAD_BYTES]
+    cdef char head[MAX_HEAD_BYTES]
     return dedup_join(head, dedup_head(head, session, number, below, repeated), request)

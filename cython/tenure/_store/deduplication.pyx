@@ -250,7 +250,7 @@ cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept
 
 def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
     """Encode a deduplicated request: number `number` of a session that has all outcomes below `below`."""
-    cdef char head[MOST_HEAD_BYTES]
+    cdef char head[MAX_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below, False)
     return head[:size] + request
 

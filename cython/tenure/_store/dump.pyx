@@ -8,7 +8,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memmove, memset
 
-from tenure._store.changes cimport MOST_VALUE
+from tenure._store.changes cimport MAX_VALUE
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport (
     drop_element, end_of, head_release, key_find, offset_number, offset_of, put_element, put_string, set_end, state_digest,
@@ -321,7 +321,7 @@ cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
         whole = r.at
     load.waiting.size = r.end - whole
     memmove(load.waiting.data, whole, load.waiting.size)
-    if load.waiting.size > <size_t>MOST_VALUE * 2:
+    if load.waiting.size > <size_t>MAX_VALUE * 2:
         load.bad = True            # no valid record is that long
     return DUMP_MALFORMED if load.bad else code
 

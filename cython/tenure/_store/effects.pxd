@@ -23,7 +23,7 @@ cdef enum:
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
     WHOLE_WRITE = 1              # see Head.too_large
-    MOST_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
+    MAX_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
 
 cdef enum EffectCode:
     EFFECTS_DONE = 0

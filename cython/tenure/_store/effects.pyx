@@ -68,7 +68,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
     if size > h.most_value and size > before:
         h.too_large = size
         return False
-    if h.written.size > h.most_value + MOST_BESIDES:        # the log would refuse the entry, so stop adding to it
+    if h.written.size > h.most_value + MAX_BESIDES:        # the log would refuse the entry, so stop adding to it
         h.too_large = WHOLE_WRITE
         return False
     return True

@@ -17,7 +17,7 @@ from tenure._store.store cimport Store, store_key, store_atomic_write, store_und
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
-    MOST_NAME = 1024
+    MAX_NAME = 1024
     LONGEST_MS = 0x10000000000000
     ANSWER_KEY_BYTES = 12
 
@@ -93,7 +93,7 @@ cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token) noexcept nogil:
 
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
-    cdef char name[MOST_NAME + 4]
+    cdef char name[MAX_NAME + 4]
     cdef char holder_name[ANSWER_KEY_BYTES]
     cdef uint64_t kind, holder, ttl_ms, patience_ms, token = 0
     cdef int64_t end_ms
@@ -112,7 +112,7 @@ cdef int evaluate_lock(
     holder = take_number(&r)
     ttl_ms = take_number(&r)
     patience_ms = take_number(&r)
-    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MOST_NAME or ttl_ms > LONGEST_MS:
+    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
         return EVALUATION_NO_MEMORY
@@ -167,12 +167,12 @@ FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t patience_ms=0) -> bytes:
     """A request. ValueError: the name is too long."""
-    cdef char head[MOST_NAME + 6 * NUMBER_BYTES]
+    cdef char head[MAX_NAME + 6 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key key
     key_of(name, &key)
-    if key.size > MOST_NAME:
-        raise ValueError(f"a lock's name has at most {MOST_NAME} bytes")
+    if key.size > MAX_NAME:
+        raise ValueError(f"a lock's name has at most {MAX_NAME} bytes")
     memset(&out, 0, sizeof(out))
     out.data = head
     put_number(&out, LANGUAGE_LOCK)

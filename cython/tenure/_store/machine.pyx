@@ -14,14 +14,14 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MOST_TOGETHER, Builds, Committed, Evaluation,
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MAX_TOGETHER, Builds, Committed, Evaluation,
 )
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
 from tenure._store.blocked_requests cimport (
     BY_ID, BlockedRequests, WaitedKey, Waiter, blocked_drop, blocked_forget, blocked_name, blocked_name_late, blocked_pass,
     blocked_signalled,
 )
-from tenure._store.changes cimport EFFECT_KINDS, MOST_VALUE
+from tenure._store.changes cimport EFFECT_KINDS, MAX_VALUE
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end,
     load_feed, load_free, load_new,
@@ -98,7 +98,7 @@ cdef bint machine_apply(
 cdef size_t machine_apply_together(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef Journal* journal = journal_of(s)
-    cdef uint64_t versions[MOST_TOGETHER + 1]
+    cdef uint64_t versions[MAX_TOGETHER + 1]
     cdef size_t i
     versions[0] = s.versions.committed
     count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
@@ -170,7 +170,7 @@ cdef void machine_load_close(void* load) noexcept nogil:
 
 cdef void machine_limit(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil:
     (<Store*>self).max_bytes = max_bytes
-    (<Store*>self).head.most_value = min(max_value_bytes, <uint64_t>MOST_VALUE)
+    (<Store*>self).head.most_value = min(max_value_bytes, <uint64_t>MAX_VALUE)
 
 
 cdef bint machine_understands(const void* self, const char* entry, uint32_t size) noexcept nogil:

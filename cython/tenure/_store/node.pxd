@@ -23,7 +23,7 @@ from tenure._store.space cimport space_at
 cdef enum:
     ENTRIES = 32                # of a node, at most
     STEP = 4                    # a node's capacity grows in steps of this size
-    MOST_LEVELS = 24
+    MAX_LEVELS = 24
     SKIP_MOST = 1024            # the longest common prefix that a node stores
     DATABASES = 17              # 16 that clients choose from, and one of the group's own
     OWN_DATABASE = 16

@@ -52,7 +52,7 @@ cdef extern from * nogil:
 cdef enum:
     STEP = 1 << 16                  # of memory
     POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
-    MOST_SLABS = 1 << 16            # 64 GiB: as far as places reach
+    MAX_SLABS = 1 << 16            # 64 GiB: as far as places reach
     FEWEST_SLABS = 1 << 8
     EVEN_BYTES = 1024               # up to here sizes grow by 16
     EVEN_SIZES = 64
@@ -316,7 +316,7 @@ cdef Region* region_new(bint shared) noexcept nogil:
     cdef Region* r = <Region*>calloc(1, sizeof(Region))
     if r == NULL:
         return NULL
-    r.slabs_count = shared_slabs if shared_slabs else <uint32_t>MOST_SLABS
+    r.slabs_count = shared_slabs if shared_slabs else <uint32_t>MAX_SLABS
     while r.slabs_count >= FEWEST_SLABS:    # the system may limit the address space, too
         r.base = space_map(<uint64_t>r.slabs_count * SLAB_BYTES, SLAB_BYTES * 2, shared, &r.fd)
         if r.base != NULL:
@@ -407,7 +407,7 @@ def with_shared_addresses(make, uint32_t count) -> tuple:
     A space alone takes all that it can use. Eight of those exhaust a system with 39-bit addresses.
     """
     global shared_slabs
-    cdef uint32_t slabs = MOST_SLABS
+    cdef uint32_t slabs = MAX_SLABS
     if count and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
         gc.collect()                # closed engines keep their addresses until they are collected
     while count and slabs > FEWEST_SLABS and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):

@@ -14,7 +14,7 @@ from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_now_ns, clock_w
 from tenure._store.blocked_requests cimport blocked_clear
 from tenure._store.changes cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
-    MOST_VALUE, Change, take_change,
+    MAX_VALUE, Change, take_change,
 )
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport (
@@ -53,7 +53,7 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
         return NULL
     s.holders = 1
     s.max_bytes = limit_bytes if limit_bytes else UINT64_MAX
-    s.head.most_value = MOST_VALUE
+    s.head.most_value = MAX_VALUE
     s.space = space_new(0, True)
     if s.space != NULL:
         s.versions = s.head.versions = versions_new(s.space)

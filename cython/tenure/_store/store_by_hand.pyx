@@ -7,7 +7,7 @@ from libc.string cimport memset
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.evaluation cimport MOST_TOGETHER, Committed
+from tenure._core.evaluation cimport MAX_TOGETHER, Committed
 from tenure._core.vec cimport Vec
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MORE, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free, load_new,
@@ -219,9 +219,9 @@ cdef class StoreByHand:
 
     def apply_together(self, uint64_t first_index, tuple entries not None, int64_t deadline_ns=INT64_MAX) -> int:
         """Apply consecutive entries in one step. Returns how many were applied."""
-        cdef Committed committed[MOST_TOGETHER]
-        cdef uint64_t versions[MOST_TOGETHER]
-        cdef size_t i, count = min(<size_t>len(entries), <size_t>MOST_TOGETHER)
+        cdef Committed committed[MAX_TOGETHER]
+        cdef uint64_t versions[MAX_TOGETHER]
+        cdef size_t i, count = min(<size_t>len(entries), <size_t>MAX_TOGETHER)
         cdef Key entry
         for i in range(count):
             entry = key_of(<bytes?>entries[i])

@@ -9,13 +9,13 @@ Order is that of the bytes, shorter first. Counts of every subtree give ranks in
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
-from tenure._store.node cimport MOST_LEVELS, Item, Key, Node
+from tenure._store.node cimport MAX_LEVELS, Item, Key, Node
 from tenure._store.versions cimport Versions
 
 cdef struct Cursor:
     const char* base
-    const Node* nodes[MOST_LEVELS]
-    int32_t at[MOST_LEVELS]
+    const Node* nodes[MAX_LEVELS]
+    int32_t at[MAX_LEVELS]
     int32_t depth               # 0: past an end
 
 

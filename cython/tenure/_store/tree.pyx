@@ -568,7 +568,7 @@ cdef inline uint32_t common_with_prefix(const Node* n, Key k) noexcept nogil:
 
 
 cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil:
-    cdef Turn way[MOST_LEVELS]
+    cdef Turn way[MAX_LEVELS]
     cdef Key k = item_key(item, shape)
     cdef uint32_t* link = root
     cdef int32_t depth = 0, at, i
@@ -640,7 +640,7 @@ cdef void drop_child(Versions* v, Node* parent, int32_t at) noexcept nogil:
 
 
 cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil:
-    cdef Turn way[MOST_LEVELS]
+    cdef Turn way[MAX_LEVELS]
     cdef uint32_t* link = root
     cdef int32_t depth = 0, at, i
     cdef Node* n

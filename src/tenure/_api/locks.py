@@ -41,7 +41,7 @@ __all__ = ["AsyncLock", "Lock"]
 CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
 RENEWALS = 6  # within that time
 POLL_S = 0.05  # how often a wait checks the clock, because timeouts ignore a suspend
-MOST_NAME = 1000
+MAX_NAME = 1000
 GRACE_S = 5.0  # extra time for the answer when the wait for a lock times out
 WITHDRAWAL_S = 1.0  # how long a caller that gives up waits for confirmation that it does not hold the lock
 TAKEN = "another client has the lock"
@@ -62,8 +62,8 @@ class Claim:
 
     def __init__(self, name: bytes, ttl: float) -> None:
         self._name = name
-        if len(self._name) > MOST_NAME:
-            raise InvalidArgument(f"name: a lock's name has at most {MOST_NAME} bytes", field="name")
+        if len(self._name) > MAX_NAME:
+            raise InvalidArgument(f"name: a lock's name has at most {MAX_NAME} bytes", field="name")
         self._ttl_ms = duration_ms("ttl", ttl)
         self._ttl = ttl
         self._certain_s = ttl * CERTAIN

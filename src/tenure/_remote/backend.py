@@ -56,7 +56,7 @@ NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 # Replies that mean "not executed"; a retry or another member may succeed.
 ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
-MOST_THREADS = 256  # worker threads for asyncio's calls; as many again wait for locks
+MAX_THREADS = 256  # worker threads for asyncio's calls; as many again wait for locks
 
 T = TypeVar("T")
 
@@ -120,9 +120,9 @@ class Own:
         self.idle: list[Connection] = []
         self.here = Here()
         self.waiting: set[Caller] = set()
-        self.threads = ThreadPool(MOST_THREADS, "tenure-connect")
+        self.threads = ThreadPool(MAX_THREADS, "tenure-connect")
         # A separate pool, so that threads are always left to release locks.
-        self.waiting_threads = ThreadPool(MOST_THREADS, "tenure-wait")
+        self.waiting_threads = ThreadPool(MAX_THREADS, "tenure-wait")
 
 
 class Remote(Backend):

@@ -29,7 +29,7 @@ KEEPALIVE = [
     for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
     if hasattr(socket, name)
 ]
-MOST_LINE = 1 << 16
+MAX_LINE = 1 << 16
 SENT_AT_ONCE = 1 << 13  # bytes that the kernel accepts without blocking
 
 # `socket` would import this codec during the first call. A child that is forked meanwhile inherits the import's lock
@@ -44,7 +44,7 @@ class Connection:
         self, address: tuple[str, int], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
     ) -> None:
         self.address = address
-        self._room = memoryview(bytearray(MOST_LINE))
+        self._room = memoryview(bytearray(MAX_LINE))
         self._received = b""
         self._at = 0  # everything before it was read
         self._deadline = math.inf
@@ -116,7 +116,7 @@ class Connection:
 
     def _line(self) -> bytes:
         while (end := self._received.find(b"\r\n", self._at)) < 0:
-            if len(self._received) - self._at > MOST_LINE:
+            if len(self._received) - self._at > MAX_LINE:
                 raise ConnectionError("the member's reply is malformed")
             size = self._receive_into(self._room)
             self._received = self._received[self._at :] + self._room[:size]

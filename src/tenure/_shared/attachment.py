@@ -32,7 +32,7 @@ __all__ = ["Attachment"]
 
 logger = logging.getLogger("tenure.sharing")
 
-MOST_IDLE = 32  # channels that are kept for later calls
+MAX_IDLE = 32  # channels that are kept for later calls
 MAX_CHANNELS = 64  # of threads that have one to themselves; each costs the holder a descriptor
 CROWDED_S = 1.0  # for which no further one is opened, after the holder has refused one
 
@@ -126,7 +126,7 @@ class Attachment:
         except IndexError:
             return self._ask_without_idle(kind, request, deadline, is_closed)
         reply = channel.ask(kind, request, deadline, is_closed)
-        if not channel.broken and len(self._idle) < MOST_IDLE:
+        if not channel.broken and len(self._idle) < MAX_IDLE:
             self._idle.append(channel)
         return reply
 
@@ -141,7 +141,7 @@ class Attachment:
         if isinstance(channel, Channel):
             if channel.broken or reply[0] == Code.CLOSED:
                 self._crowded_until = now_s() + CROWDED_S
-            elif len(self._idle) < MOST_IDLE:
+            elif len(self._idle) < MAX_IDLE:
                 self._idle.append(channel)
         return reply
 

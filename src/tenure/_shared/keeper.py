@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["main", "start_keeper"]
 
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
-MOST_RECORDS = 1000  # of the log that wait for an attached process to read them
+MAX_RECORDS = 1000  # of the log that wait for an attached process to read them
 MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
 LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
 
@@ -99,7 +99,7 @@ class Records(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__()
-        self.waiting: queue.Queue[tuple[str, int, str]] = queue.Queue(MOST_RECORDS)
+        self.waiting: queue.Queue[tuple[str, int, str]] = queue.Queue(MAX_RECORDS)
 
     def emit(self, record: logging.LogRecord) -> None:
         with contextlib.suppress(queue.Full):

@@ -27,7 +27,7 @@ __all__ = ["PROTOCOL", "check_plain", "framed", "receive", "receive_descriptors"
 
 PROTOCOL = 1  # of these messages and of channels; it changes only if two versions cannot work together
 SIZE_BYTES = 4
-MOST_DESCRIPTORS = 8
+MAX_DESCRIPTORS = 8
 RECORDS = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
 ERRORS = [one for one in vars(errors).values() if isinstance(one, type) and issubclass(one, errors.TenureError)]
 KNOWN: list[Any] = [*RECORDS, *ERRORS, errors._rebuild]
@@ -73,7 +73,7 @@ def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descript
     numbers = array.array("i")
     connection.recv(1, socket.MSG_PEEK)  # waits here, where it does not delay forks
     with descriptors.opening.get():
-        room = socket.CMSG_SPACE(MOST_DESCRIPTORS * numbers.itemsize)
+        room = socket.CMSG_SPACE(MAX_DESCRIPTORS * numbers.itemsize)
         first, rights, flags, _ = connection.recvmsg(SIZE_BYTES, room, socket.MSG_CMSG_CLOEXEC)
         for _, _, data in rights:
             numbers.frombytes(data)

@@ -13,7 +13,7 @@ from tenure.cli.settings import member_tables, parse_settings
 from tenure.engine._membership.placement import member_addresses
 from tenure.engine._network.addresses import parse_dial_address, split
 from tenure.engine._network.credentials import Credentials
-from tenure.engine._network.redis_clients import MOST_IO_THREADS
+from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -50,8 +50,8 @@ def check_group(settings: Settings) -> None:
 def check_listeners(settings: Settings) -> None:
     """Check that each port that other machines can reach has its credentials."""
     own, config = settings.own, settings.config
-    if type(settings.io_threads) is not int or not 0 <= settings.io_threads <= (MOST_IO_THREADS if own.redis else 0):
-        raise InvalidArgument(f"io_threads: expected 0, or up to {MOST_IO_THREADS} with `redis`", field="io_threads")
+    if type(settings.io_threads) is not int or not 0 <= settings.io_threads <= (MAX_IO_THREADS if own.redis else 0):
+        raise InvalidArgument(f"io_threads: expected 0, or up to {MAX_IO_THREADS} with `redis`", field="io_threads")
     if own.redis is not None and own.redis_listen is not None:
         parse_dial_address("redis", own.redis)
     tls = {"certificate_file": config.certificate_file}

@@ -450,7 +450,7 @@ def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster)
 
 
 def test_many_waiters_leave_a_thread_free_for_renewals_and_releases(cluster, monkeypatch):
-    monkeypatch.setattr(remote, "MOST_THREADS", 3)
+    monkeypatch.setattr(remote, "MAX_THREADS", 3)
 
     async def use(store):
         async def work():

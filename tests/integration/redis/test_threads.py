@@ -15,7 +15,7 @@ from tests.threads import threads_of
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
-from tenure.engine._network.redis_clients import MOST_IO_THREADS
+from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
@@ -309,7 +309,7 @@ def test_numbers_of_threads_that_make_no_sense_are_refused(tmp_path: Path) -> No
             members={1: f"127.0.0.1:{free_port()}"}, redis=redis, io_threads=io_threads,  # type: ignore[arg-type]
         )  # fmt: skip
 
-    for wrong in (-1, MOST_IO_THREADS + 1, True, "2", 1.5, None):
+    for wrong in (-1, MAX_IO_THREADS + 1, True, "2", 1.5, None):
         with pytest.raises(InvalidArgument, match="io_threads"):
             open_with(wrong)
     with pytest.raises(InvalidArgument, match="io_threads"):

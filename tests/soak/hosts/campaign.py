@@ -25,7 +25,7 @@ from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
 
 import tenure
-from tenure.engine._membership.replacement import MOST_A_DAY
+from tenure.engine._membership.replacement import MAX_A_DAY
 from tenure.errors import TenureError
 from tenure.sim.history import read_history
 
@@ -97,7 +97,7 @@ class Campaign:
     def replace_a_member(self) -> None:
         """The founders in turn, and then a replacement, until an operator would have to ask for the next."""
         count = self.result.faults["members replaced"]
-        if count == MOST_A_DAY:
+        if count == MAX_A_DAY:
             return
         machine = self.machines[count % 3]
         former = wait_until("its member is known", lambda: machine.ask().get("member_id"), HEAL_S)

@@ -43,7 +43,7 @@ import tenure._redis.commands.every  # no-cython-lint: the store knows them then
 cdef enum:
     SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
     DUMP_BYTES = 1 << 16
-    MOST_STEPS = 1000
+    MAX_STEPS = 1000
     PASSING = 1                     # the database of keys with a TTL
 
 cdef struct Decider:
@@ -309,7 +309,7 @@ cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil:
     cdef Decider* d = of(m)
     stage_set(&d.stage, 0)
     stage_answer(&d.stage)
-    for _ in range(MOST_STEPS):
+    for _ in range(MAX_STEPS):
         if m.raft.failed != OK or not evaluator_step(d.evaluator, now_ns):
             break
 

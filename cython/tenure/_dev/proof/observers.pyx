@@ -35,8 +35,8 @@ cdef enum:
     HOLDS = 4
     FOR_EVER_MS = 0x10000000000000
     PATIENCE_MS = 300
-    MOST_HELD_NS = 20000000
-    MOST_AT_ONCE = 64           # records that a watcher reads in a step
+    MAX_HELD_NS = 20000000
+    MAX_AT_ONCE = 64           # records that a watcher reads in a step
     BANK = 2                    # the bank's database
     ACCOUNTS = 6
     BALANCE = 1000              # initial balance of each account
@@ -67,7 +67,7 @@ cdef void has_it(World* w, const Member* m, int32_t at, uint64_t token) noexcept
     count(w, COUNT_LOCKS)
     mine.does = HOLDS
     mine.token = token
-    mine.until_ns = w.now_ns + random_below(&w.observers_random, MOST_HELD_NS)
+    mine.until_ns = w.now_ns + random_below(&w.observers_random, MAX_HELD_NS)
 
 
 cdef void answered(
@@ -176,7 +176,7 @@ cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
         mine.follows = False
         mine.incarnation = m.incarnation
         mine.at = journal.oldest.load(memory_order_relaxed)     # relaxed: one thread
-    for _ in range(<int>MOST_AT_ONCE):
+    for _ in range(<int>MAX_AT_ONCE):
         code = journal_read(journal, mine.at, False, &record)
         if code != JOURNAL_READ:
             break

@@ -32,10 +32,10 @@ from tenure._core.wakeup cimport loop_wakeup_notify, wakeup_notify, wakeup_wait
 from tenure._host.arrivals cimport host_listen
 from tenure._host.evaluator cimport evaluator_new
 from tenure._host.forwarder cimport forwarder_new
-from tenure._host.front_end cimport MOST_FRONT_ENDS, FrontEnd, HostPlace
+from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontEnd, HostPlace
 from tenure._host.gauges cimport gauge_set
 from tenure._host.host cimport host_free, host_new, host_start, host_stop
-from tenure._host.host_state cimport MOST_GROUPS, HostConfig
+from tenure._host.host_state cimport MAX_GROUPS, HostConfig
 from tenure._host.member cimport Event, Member, gauges_new
 from tenure._host.peers.identity cimport Identity
 from tenure._host.peers.links cimport links_follow, links_give
@@ -150,7 +150,7 @@ cdef class HostCore(GroupCore):
         for one in (machine, *further):
             if one is not None and (<NativeMachine?>one).is_taken():
                 raise CoreError("machine", 1)       # before anything is touched
-        if len(further) >= MOST_GROUPS:
+        if len(further) >= MAX_GROUPS:
             raise ValueError("too many groups")
         if len(cluster_id) != 16:
             raise ValueError("a cluster id has 16 bytes")
@@ -391,7 +391,7 @@ cdef class HostCore(GroupCore):
     cdef int open_fronts(self, tuple fronts) except -1:
         cdef HostPlace place
         cdef FrontEnd front
-        if len(fronts) > MOST_FRONT_ENDS:
+        if len(fronts) > MAX_FRONT_ENDS:
             raise ValueError("too many front ends")
         place.epoll_fd = self.host.epoll_fd
         place.wakeup = &self.host.shared.wakeup

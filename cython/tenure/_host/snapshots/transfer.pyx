@@ -45,7 +45,7 @@ from tenure._storage.snapshot_file cimport SnapshotBytes
 cdef enum:
     PIECE_BYTES = 256 << 10
     ASK_AGAIN_NS = 500000000
-    MOST_PATIENCE_NS = 10000000000
+    MAX_PATIENCE_NS = 10000000000
     SILENT_NS = 3000000000
     KEEP_NS = 60000000000
 
@@ -381,7 +381,7 @@ cdef void store_piece(
         # A piece that was requested twice took longer than the time since the last request, and its second copy delays
         # the next piece. So the timeout must shrink by less than the repetition has added, or every piece is sent twice.
         t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns * 3 // 4)
-        t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MOST_PATIENCE_NS)
+        t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_PATIENCE_NS)
     else:
         snapshot_job_free(job)
 
@@ -500,7 +500,7 @@ cdef void watch_download(Member* m, int64_t monotonic_ns) noexcept nogil:
         forget(m)               # the entries came after all
         free_held(t)
     elif monotonic_ns - t.asked_ns > t.patience_ns:
-        t.patience_ns = min(2 * t.patience_ns, <int64_t>MOST_PATIENCE_NS)
+        t.patience_ns = min(2 * t.patience_ns, <int64_t>MAX_PATIENCE_NS)
         ask(m, True, monotonic_ns)
     elif monotonic_ns - t.told_ns > ASK_AGAIN_NS:
         ask(m, False, monotonic_ns)

@@ -10,7 +10,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport MOST_VALUE
+from tenure._store.changes cimport MAX_VALUE
 from tenure._store.effects cimport splice_string
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.node cimport Item, Key
@@ -63,8 +63,8 @@ cdef bint take_offset(Call* c, Key word, Field* f) noexcept nogil:
     word.bytes += counts_fields
     word.size -= counts_fields
     if (
-        not parse_integer(word, &offset) or not 0 <= offset < <int64_t>MOST_VALUE * 8
-        or offset * (f.width if counts_fields else 1) >= <int64_t>MOST_VALUE * 8
+        not parse_integer(word, &offset) or not 0 <= offset < <int64_t>MAX_VALUE * 8
+        or offset * (f.width if counts_fields else 1) >= <int64_t>MAX_VALUE * 8
     ):
         reply_error(c, b"ERR bit offset is not an integer or out of range")
         return False

@@ -9,7 +9,7 @@ from tenure._redis.call cimport (
     read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport MOST_VALUE
+from tenure._store.changes cimport MAX_VALUE
 from tenure._store.effects cimport NEVER, drop_key, may_have, put_string, splice_string
 from tenure._store.elements cimport TYPE_STRING
 from tenure._store.node cimport Item, Key
@@ -28,7 +28,7 @@ cdef struct Span:
 # ------------------------------------------------------------------------------------------------------------ one bit
 
 cdef bint take_offset(Call* c, int64_t* offset) noexcept nogil:
-    if parse_integer(c.arguments[2], offset) and 0 <= offset[0] < <int64_t>MOST_VALUE * 8:
+    if parse_integer(c.arguments[2], offset) and 0 <= offset[0] < <int64_t>MAX_VALUE * 8:
         return True
     reply_error(c, b"ERR bit offset is not an integer or out of range")
     return False

@@ -4,7 +4,7 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 
 from tenure._redis.call cimport (
-    MOST_REPLY, Call, changed, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_integer,
+    MAX_REPLY, Call, changed, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_integer,
     reply_nil, reply_syntax, take_integer,
 )
 from tenure._redis.encodings.scored cimport member_of, reply_scored, score_of
@@ -18,7 +18,7 @@ cdef enum:
 
 
 cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil:
-    if count <= MOST_REPLY // EMPTY_ELEMENT_BYTES:
+    if count <= MAX_REPLY // EMPTY_ELEMENT_BYTES:
         return True
     reply_error(c, b"ERR the reply would be too large: ask for less at once")
     return False

@@ -38,7 +38,7 @@ from tenure._store.node cimport OWN_DATABASE, Item, Key
 
 cdef enum:
     LIBRARY_SIGN = 245          # precedes each library in a dump
-    MOST_NAME = 1024
+    MAX_NAME = 1024
     HAS_DESCRIPTION = 1 << 16   # stored with a function's flags
 
 cdef Key LIBRARIES
@@ -117,7 +117,7 @@ cdef Function function_of(const Element* element) noexcept nogil:
 
 cdef Key lower(Key name, char* into) noexcept nogil:
     """Convert to lower case, truncated to the longest name."""
-    cdef uint32_t i, size = min(name.size, <uint32_t>MOST_NAME)
+    cdef uint32_t i, size = min(name.size, <uint32_t>MAX_NAME)
     for i in range(size):
         into[i] = name.bytes[i] + 32 if c"A" <= name.bytes[i] <= c"Z" else name.bytes[i]
     return key_of(into, size)
@@ -125,7 +125,7 @@ cdef Key lower(Key name, char* into) noexcept nogil:
 
 cdef bint drop_library(Call* c, Key name) noexcept nogil:
     """Remove a library and its functions."""
-    cdef char text[MOST_NAME]
+    cdef char text[MAX_NAME]
     cdef Element element
     cdef const Item* item
     cdef Key dropped
@@ -185,7 +185,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
     if not named:
         reply_error(c, b"ERR Library name was not given")
         return False
-    if not is_plain_name(name.bytes, name.size) or name.size > MOST_NAME:
+    if not is_plain_name(name.bytes, name.size) or name.size > MAX_NAME:
         reply_error(c, BAD_NAME)
         return False
     if not is_word(engine, b"lua"):
@@ -196,7 +196,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
 cdef bint register(Call* c, Interpreter* i, Key library, Key sha, Vec[char]* registered) noexcept nogil:
     """Store a library's functions in the state. No other library may have their names."""
     cdef Vec[char] value
-    cdef char text[MOST_NAME]
+    cdef char text[MAX_NAME]
     cdef Element there
     cdef Reader r
     cdef Key name, description
@@ -532,13 +532,13 @@ cdef int library_of(Call* c, Interpreter* i, const Function* f) noexcept nogil:
 
 
 cdef void call_function(Call* c, bint read_only) noexcept nogil:
-    cdef char text[MOST_NAME]
+    cdef char text[MAX_NAME]
     cdef Element element
     cdef uint32_t keys_count
     cdef Interpreter* i
     cdef Function f
     cdef int script
-    if c.arguments[1].size > MOST_NAME or not find_in(c, FUNCTIONS, lower(c.arguments[1], text), &element):
+    if c.arguments[1].size > MAX_NAME or not find_in(c, FUNCTIONS, lower(c.arguments[1], text), &element):
         reply_error(c, b"ERR Function not found")
         return
     if not take_keys_count(c, b"ERR Bad number of keys provided", &keys_count):

@@ -13,7 +13,7 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.sorted_sets cimport Adding, add_all
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, spell_long
 from tenure._redis.encodings.geohash cimport (
-    MOST_CELLS, Cell, Place, cells_around, distance_between, is_on_the_map, latitude_distance, place_at, place_geohash,
+    MAX_CELLS, Cell, Place, cells_around, distance_between, is_on_the_map, latitude_distance, place_at, place_geohash,
     place_score,
 )
 from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, member_of, score_of, score_order, spell_order, store_scored
@@ -414,7 +414,7 @@ cdef bint is_farther(Found a, Found b) noexcept nogil:
 
 
 cdef bint find_all(Call* c, const Search* s, Vec[Found]* found) noexcept nogil:
-    cdef Cell cells[MOST_CELLS]
+    cdef Cell cells[MAX_CELLS]
     cdef uint32_t count, i
     if s.item == NULL:
         return True

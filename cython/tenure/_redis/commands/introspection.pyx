@@ -20,9 +20,9 @@ from tenure._store.versions cimport blob_of_item
 cdef enum:
     # Redis's defaults
     SHORT_STRING = 44           # bytes
-    MOST_INTEGERS = 512
-    MOST_FIELDS = 512
-    MOST_SCORES = 128
+    MAX_INTEGERS = 512
+    MAX_FIELDS = 512
+    MAX_SCORES = 128
     SHORT_ELEMENT = 64
 
 
@@ -64,11 +64,11 @@ cdef const char* encoding_of(Call* c, const Item* item) noexcept nogil:
     if item.type == TYPE_LIST:
         return b"quicklist"
     if item.type == TYPE_SET:
-        return b"intset" if count <= MOST_INTEGERS and are_integers(c, item) else b"hashtable"
+        return b"intset" if count <= MAX_INTEGERS and are_integers(c, item) else b"hashtable"
     if item.type == TYPE_HASH:
-        return b"listpack" if count <= MOST_FIELDS and are_short(c, item, 0) else b"hashtable"
+        return b"listpack" if count <= MAX_FIELDS and are_short(c, item, 0) else b"hashtable"
     if item.type == TYPE_SORTED_SET:
-        return b"listpack" if count <= MOST_SCORES and are_short(c, item, 8) else b"skiplist"
+        return b"listpack" if count <= MAX_SCORES and are_short(c, item, 8) else b"skiplist"
     return b"stream"
 
 

@@ -14,7 +14,7 @@ from tenure._redis.commands.collections cimport take_multi_pop
 from tenure._redis.encodings.positions cimport Position, position_between, position_key, position_step
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport MOST_BESIDES, WHOLE_WRITE, drop_element, drop_key, put_element
+from tenure._store.effects cimport MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, put_element
 from tenure._store.elements cimport (
     TYPE_LIST, Element, Walk, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next, walk_select,
 )
@@ -95,7 +95,7 @@ cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
     cdef uint64_t bytes = 0, i
     for i in range(values.size):
         bytes += values.data[i].size
-    if bytes > 2 * (c.store.head.most_value + MOST_BESIDES):    # before they are copied: one large value may be repeated
+    if bytes > 2 * (c.store.head.most_value + MAX_BESIDES):    # before they are copied: one large value may be repeated
         c.store.head.too_large = WHOLE_WRITE
         c.full = True
         return

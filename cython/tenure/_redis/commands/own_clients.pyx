@@ -54,7 +54,7 @@ import tenure._store.deduplication  # a leader understands every request of thes
 
 cdef enum:
     PAGE_BYTES = 1 << 20
-    MOST_WORDS = 64             # of a deduplicated command
+    MAX_WORDS = 64             # of a deduplicated command
     PLAIN = 3                   # higher protocol bytes mark transactions and watches (request.pxd)
 
 
@@ -269,7 +269,7 @@ cdef void changes(Call* c) noexcept nogil:
 
 cdef bint is_simple_command(Reader* r) noexcept nogil:
     """Whether it only reads keys or changes strings, and neither blocks nor contains other commands."""
-    cdef Key words[MOST_WORDS]
+    cdef Key words[MAX_WORDS]
     cdef uint64_t count
     cdef uint32_t i
     cdef const Command* command
@@ -281,11 +281,11 @@ cdef bint is_simple_command(Reader* r) noexcept nogil:
     count = take_number(r)
     if count == 0:
         return False
-    for i in range(<uint32_t>min(count, <uint64_t>MOST_WORDS)):
+    for i in range(<uint32_t>min(count, <uint64_t>MAX_WORDS)):
         words[i] = take_bytes(r)
     if r.bad:
         return False
-    command = command_of(words, <uint32_t>min(count, <uint64_t>MOST_WORDS))
+    command = command_of(words, <uint32_t>min(count, <uint64_t>MAX_WORDS))
     return (
         command != NULL and command.run != NULL and not command.flags & FLAG_BLOCKING
         and (command.group == GROUP_STRING or command.group == GROUP_GENERIC))

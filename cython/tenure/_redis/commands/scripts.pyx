@@ -28,7 +28,7 @@ from tenure._store.elements cimport TYPE_HASH, Element, Walk, element_find, elem
 from tenure._store.node cimport OWN_DATABASE, Item, Key
 
 cdef enum:
-    MOST_EVALUATED = 1000
+    MAX_EVALUATED = 1000
 
 cdef Key SCRIPTS
 SCRIPTS.bytes = b"scripts"
@@ -80,7 +80,7 @@ cdef bint make_place(Call* c) noexcept nogil:
     cdef uint64_t count = elements_count(c.base, item) if item != NULL else 0
     cdef Element element
     cdef Walk walk
-    if count < MOST_EVALUATED:
+    if count < MAX_EVALUATED:
         return True
     walk_select(&walk, c.base, item, random_below(count))
     walk_element(&walk, &element)

@@ -14,7 +14,7 @@ from tenure._store.elements cimport TYPE_STRING
 from tenure._store.node cimport Item, Key
 
 cdef enum:
-    MOST_CELLS = 1 << 27        # of the table: 512 MiB
+    MAX_CELLS = 1 << 27        # of the table: 512 MiB
 
 cdef struct Run:
     # A contiguous match of the two strings.
@@ -148,7 +148,7 @@ cdef void lcs(Call* c) noexcept nogil:
     a = string_of(c, one)
     b = string_of(c, other)
     cells = (<uint64_t>a.size + 1) * (<uint64_t>b.size + 1)
-    table = <uint32_t*>calloc(cells, sizeof(uint32_t)) if cells <= MOST_CELLS else NULL
+    table = <uint32_t*>calloc(cells, sizeof(uint32_t)) if cells <= MAX_CELLS else NULL
     if table == NULL:
         reply_error(c, b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         return

@@ -24,7 +24,7 @@ cdef extern from "<sys/random.h>" nogil:
     ssize_t getrandom(void* into, size_t size, unsigned int flags) noexcept
 
 cdef enum:
-    MOST_RANDOM = 512           # bytes
+    MAX_RANDOM = 512           # bytes
 
 
 cdef inline Key key_from(const char* text) noexcept nogil:
@@ -256,11 +256,11 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
 
 
 cdef bint acl_genpass(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef uint8_t bytes[MOST_RANDOM]
-    cdef char letters[2 * MOST_RANDOM]
+    cdef uint8_t bytes[MAX_RANDOM]
+    cdef char letters[2 * MAX_RANDOM]
     cdef int64_t bits = 256
     cdef uint32_t i, size
-    if count == 3 and (not resp_integer(arguments[2].bytes, arguments[2].size, &bits) or not 0 < bits <= 8 * MOST_RANDOM):
+    if count == 3 and (not resp_integer(arguments[2].bytes, arguments[2].size, &bits) or not 0 < bits <= 8 * MAX_RANDOM):
         return error(
             &c.output, b"ERR ACL GENPASS argument must be the number of bits for the output password, a positive number "
             b"up to 4096")

@@ -36,7 +36,7 @@ from tenure._redis.connections.types cimport (
 
 cdef enum:
     # Limit for a deduplicated request and its answer, which share an entry with their changes.
-    MOST_KEPT = 1 << 20
+    MAX_KEPT = 1 << 20
 
 # --------------------------------------------------------------------------------------------------------------- ops
 
@@ -236,7 +236,7 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
         envelope = call_envelope()
     else:
         flags |= NUMBERED
-    if not op.blocks and op.held_bytes >= MOST_KEPT:
+    if not op.blocks and op.held_bytes >= MAX_KEPT:
         flags = 0
     if op.blocks and count_abandoned(&op.abandoned):
         op.completion.claim = CLAIM_GIVEN_UP

@@ -10,7 +10,7 @@ from tenure._redis.connections.wording cimport error, is_word, wrong_arity
 from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUIT
 
 cdef enum:
-    MOST_PAUSE_MS = 1000000000          # eleven days
+    MAX_PAUSE_MS = 1000000000          # eleven days
 
 
 cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -20,7 +20,7 @@ cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
         return wrong_arity(&c.output, b"client", arguments[1].bytes, arguments[1].size)
     if count == 4 and not writes and not is_word(&arguments[3], b"all"):
         return error(&c.output, b"ERR CLIENT PAUSE mode must be WRITE or ALL")
-    if not resp_integer(arguments[2].bytes, arguments[2].size, &milliseconds) or milliseconds > MOST_PAUSE_MS:
+    if not resp_integer(arguments[2].bytes, arguments[2].size, &milliseconds) or milliseconds > MAX_PAUSE_MS:
         return error(&c.output, b"ERR timeout is not an integer or out of range")
     if milliseconds < 0:
         return error(&c.output, b"ERR timeout is negative")

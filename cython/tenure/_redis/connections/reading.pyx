@@ -7,7 +7,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._redis.call cimport MOST_REPLY, Call
+from tenure._redis.call cimport MAX_REPLY, Call
 from tenure._redis.connections.rights cimport user_of
 from tenure._redis.connections.wording cimport error
 from tenure._redis.execute cimport execute_read
@@ -55,7 +55,7 @@ cdef Reading read_here(
         s.keys_found += call.found
         s.keys_absent += call.absent
     if call.lost:
-        done = c.output.size > MOST_REPLY
+        done = c.output.size > MAX_REPLY
         c.output.size = before
         return READING_DONE if done and error(
             &c.output, b"ERR the reply would be too large: ask for less at once") else READING_MEMORY

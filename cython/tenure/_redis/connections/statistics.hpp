@@ -18,8 +18,8 @@ inline void count_up(std::atomic<uint64_t>* counter, uint64_t by) noexcept {
 }
 
 enum CommandCount { COUNT_CALLS, COUNT_NS, COUNT_REJECTED, COUNT_FAILED, COMMAND_COUNTS };
-constexpr std::size_t MOST_ERROR_NAMES = 128;  // scripts can invent any number of them
-constexpr std::size_t MOST_ERROR_NAME_BYTES = 32;
+constexpr std::size_t MAX_ERROR_NAMES = 128;  // scripts can invent any number of them
+constexpr std::size_t MAX_ERROR_NAME_BYTES = 32;
 
 struct Statistics {
     explicit Statistics(std::size_t commands) : counts(commands * COMMAND_COUNTS), at_reset(counts.size()) {}
@@ -61,11 +61,11 @@ inline void statistics_reset(Statistics* s) noexcept {
 inline void statistics_error(Statistics* s, const char* text) noexcept {
     try {
         std::string name;
-        for (; *text != ' ' && *text != '\r' && name.size() < MOST_ERROR_NAME_BYTES; text++)
+        for (; *text != ' ' && *text != '\r' && name.size() < MAX_ERROR_NAME_BYTES; text++)
             name += *text < '!' || *text > '~' || *text == ':' || *text == '#' ? '_' : *text;
         if (*text != ' ') name = "ERR";
         const std::lock_guard<std::mutex> held(s->lock);
-        if (s->errors.size() < MOST_ERROR_NAMES || s->errors.count(name)) s->errors[name]++;
+        if (s->errors.size() < MAX_ERROR_NAMES || s->errors.count(name)) s->errors[name]++;
     } catch (const std::bad_alloc&) {
         return;
     }

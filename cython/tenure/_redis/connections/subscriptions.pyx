@@ -15,14 +15,14 @@ from tenure._redis.connections.audience cimport (
 )
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
-from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Subscription, remove_client
+from tenure._redis.connections.types cimport MAX_UNREAD_BYTES, Subscription, remove_client
 from tenure._redis.patterns cimport pattern_fits, pattern_refusal
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
 from tenure._store.store cimport Listener, store_listen
 from tenure._store.tree cimport keys_equal
 
 cdef enum:
-    MOST_SUBSCRIPTIONS = 10000      # of one client
+    MAX_SUBSCRIPTIONS = 10000      # of one client
     TOLD_BYTES = 1 << 20            # the most bytes of subscriber counts in one frame
     BEGINS_ANEW = 1
     FOLLOWS = 0
@@ -115,7 +115,7 @@ cdef bint confirm(Client* c, uint32_t kind, bint leaves, const Key* name) noexce
 
 cdef bint subscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t count, uint32_t kind) noexcept nogil:
     cdef uint32_t i
-    if c.subscriptions.size + count - 1 > MOST_SUBSCRIPTIONS:
+    if c.subscriptions.size + count - 1 > MAX_SUBSCRIPTIONS:
         return error(&c.output, b"ERR too many subscriptions of one client")
     for i in range(1, count):
         if kind == TO_PATTERN and pattern_refusal(arguments[i]) != NULL:
@@ -139,7 +139,7 @@ cdef bint unsubscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     cdef bint found = False, enough = True
     cdef size_t at = 0
     cdef uint32_t i
-    if count - 1 > MOST_SUBSCRIPTIONS:          # each name is compared with each subscription
+    if count - 1 > MAX_SUBSCRIPTIONS:          # each name is compared with each subscription
         return error(&c.output, b"ERR a client has at most 10000 subscriptions: name fewer, or none to end them all")
     for i in range(1, count):
         at = place_of(c, &arguments[i], kind)
@@ -306,7 +306,7 @@ cdef void hear(ClientSide* s, const char* news, size_t size) noexcept nogil:
     send_broadcasts(s)
     for i in range(s.subscribing.size):
         missed = &s.subscribing.data[i].transaction.missed
-        if missed.size > MOST_UNREAD_BYTES or not emit_raw(missed, news, size):
+        if missed.size > MAX_UNREAD_BYTES or not emit_raw(missed, news, size):
             pushed(s, s.subscribing.data[i], False)
 
 

@@ -21,7 +21,7 @@ from tenure._redis.connections.audience cimport (
 from tenure._redis.connections.client_directory cimport directory_find, directory_has_mail, directory_post, directory_take_mail
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.connections.types cimport (
-    MOST_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
+    MAX_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
     remove_client,
 )
 from tenure._redis.key_arguments cimport KeyPlaces, keys_of
@@ -30,8 +30,8 @@ from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, reader_of, tak
 from tenure._store.tree cimport key_compare, keys_equal
 
 cdef enum:
-    MOST_KEYS = 1000000         # registered for the clients of one thread; above it, all their caches are invalidated
-    MOST_PREFIXES = 1000        # of one client
+    MAX_KEYS = 1000000         # registered for the clients of one thread; above it, all their caches are invalidated
+    MAX_PREFIXES = 1000        # of one client
     FLAGS = 7
 
 cdef Key ALL_KEYS = text_key(b"")
@@ -99,7 +99,7 @@ cdef void invalidate(ClientSide* s, Client* c, Key keys, Op* behind) noexcept no
     """`behind`: the op whose reply has to come first, or null."""
     if behind == NULL:
         deliver(s, c, keys)
-    elif behind.invalidations.size < MOST_UNREAD_BYTES and behind.invalidations.reserve(
+    elif behind.invalidations.size < MAX_UNREAD_BYTES and behind.invalidations.reserve(
             behind.invalidations.size + keys.size + NUMBER_BYTES):
         put_bytes(&behind.invalidations, keys)
     else:
@@ -116,7 +116,7 @@ cdef void release_invalidations(ClientSide* s, Client* c, Op* op) noexcept nogil
 
 cdef void add_to_batch(ClientSide* s, Client* c, Key key) noexcept nogil:
     c.tracking.batch_count += 1
-    if c.tracking.batch.size > MOST_UNREAD_BYTES or not emit_bulk(&c.tracking.batch, key.bytes, key.size):
+    if c.tracking.batch.size > MAX_UNREAD_BYTES or not emit_bulk(&c.tracking.batch, key.bytes, key.size):
         pushed(s, c, False)
 
 
@@ -233,7 +233,7 @@ cdef void invalidate_all_caches(ClientSide* s) noexcept nogil:
 
 
 cdef void tracking_flush(ClientSide* s) noexcept nogil:
-    if s.tracked > MOST_KEYS:
+    if s.tracked > MAX_KEYS:
         invalidate_all_caches(s)
     if directory_has_mail(s.front.directory, s.number):
         directory_take_mail(s.front.directory, s.number, receive_redirected, s)
@@ -348,7 +348,7 @@ cdef const char* check_modes(const Tracking* present, const Tracking* wanted) no
     if (wanted.flags | present.flags) & both == both:
         return (b"ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it "
                 b"with a different mode.")
-    if present.prefixes.size + wanted.prefixes.size > MOST_PREFIXES:
+    if present.prefixes.size + wanted.prefixes.size > MAX_PREFIXES:
         return b"ERR a client tracks at most 1000 prefixes: use fewer and shorter ones"
     return NULL
 

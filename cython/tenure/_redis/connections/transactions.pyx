@@ -34,7 +34,7 @@ from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, re
 from tenure._store.node cimport OWN_DATABASE
 
 cdef enum:
-    MOST_PARTS_BYTES = 64 << 20
+    MAX_PARTS_BYTES = 64 << 20
 
 cdef struct QueueReader:
     # Reads `Transaction.queued`.
@@ -109,7 +109,7 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
     if command.flags & FLAG_NO_MULTI or is_passed_on(command, arguments, count):
         t.broken = True
         return reply_in_turn(s, c, b"-ERR Command not allowed inside a transaction\r\n")
-    if max(t.parts.size, t.queued.size) > MOST_PARTS_BYTES:
+    if max(t.parts.size, t.queued.size) > MAX_PARTS_BYTES:
         t.broken = True
         return reply_in_turn(s, c, b"-ERR the transaction is too large\r\n")
     if not command.flags & FLAG_SESSION:
@@ -160,7 +160,7 @@ cdef bint append_replies(ClientSide* s, Client* c, Op* op, Reader* replies) noex
     cdef bint enough = emit_array(&c.output, op.arguments), untracked = False
     cdef uint32_t tracking = c.tracking.flags
     cdef QueueReader q = queue_of(op)
-    cdef size_t begin, limit = c.output.size + op.value.size + MOST_PARTS_BYTES
+    cdef size_t begin, limit = c.output.size + op.value.size + MAX_PARTS_BYTES
     while enough and q.r.at < q.r.end:
         begin = c.output.size
         enough = dequeue(s, &q)

@@ -43,7 +43,7 @@ cdef enum:
     NAME_BYTES = 128                # of a client's name
     MAX_IO_THREADS = 64
     COMMANDS_PER_PASS = 64          # of one client
-    MOST_UNREAD_BYTES = 32 << 20    # of messages and invalidations; a client that leaves more is closed, as with Redis
+    MAX_UNREAD_BYTES = 32 << 20    # of messages and invalidations; a client that leaves more is closed, as with Redis
 
 cdef enum OpKind:
     OP_IS_WRITE = 1                 # waits for apply, here or on the leader

@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.types cimport MOST_UNREAD_BYTES, Client, ClientSide
+from tenure._redis.connections.types cimport MAX_UNREAD_BYTES, Client, ClientSide
 from tenure._store.node cimport Key
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # begins with its name: "ERR ..."
@@ -27,4 +27,4 @@ cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil
 
 cdef inline bint keeps_up(const Client* c) noexcept nogil:
     """Whether the client reads fast enough to be sent another message."""
-    return c.output.size - c.output_head <= MOST_UNREAD_BYTES
+    return c.output.size - c.output_head <= MAX_UNREAD_BYTES

@@ -15,7 +15,7 @@ cdef struct Cell:
     uint64_t end
 
 cdef enum:
-    MOST_CELLS = 4
+    MAX_CELLS = 4
 
 cdef bint is_on_the_map(Place place) noexcept nogil
 cdef uint64_t place_score(Place place) noexcept nogil

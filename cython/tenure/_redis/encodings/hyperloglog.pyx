@@ -10,7 +10,7 @@ cdef extern from *:
 
 cdef enum:
     INDEX_BITS = 14
-    MOST_RANK = 64 - INDEX_BITS + 1
+    MAX_RANK = 64 - INDEX_BITS + 1
     SPARSE_BYTES = 3000         # longer ones are dense
     SPARSE_RANK = 32
 
@@ -129,8 +129,8 @@ cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
     memset(counts, 0, sizeof(counts))
     for i in range(<uint32_t>REGISTERS):
         counts[registers[i]] += 1
-    z = all * tau((all - counts[MOST_RANK]) / all)
-    i = MOST_RANK - 1
+    z = all * tau((all - counts[MAX_RANK]) / all)
+    i = MAX_RANK - 1
     while i:
         z = (z + counts[i]) * 0.5
         i -= 1

@@ -5,7 +5,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport spell_integer
-from tenure._store.changes cimport MOST_VALUE
+from tenure._store.changes cimport MAX_VALUE
 from tenure._store.space cimport swapped64
 
 cdef Key NOTHING
@@ -55,7 +55,7 @@ cdef void reading_begin(Reading* r, Key bytes) noexcept nogil:
     memset(r, 0, sizeof(Reading))
     r.at = <const uint8_t*>bytes.bytes
     r.end = r.at + bytes.size
-    r.most = MOST_VALUE
+    r.most = MAX_VALUE
 
 
 cdef void reading_release(Reading* r) noexcept nogil:

@@ -33,7 +33,7 @@ from tenure._store.node cimport OWN_DATABASE, Key
 
 cdef enum:
     NUMBER_BYTES = 32           # of a number that is passed as an argument
-    MOST_NAME = 1024            # of a function
+    MAX_NAME = 1024            # of a function
 
 
 # ------------------------------------------------------------------------------------------------------------- endings
@@ -491,7 +491,7 @@ cdef int register_function(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     cdef Registered f
     cdef const char* wrong
-    cdef char lower[MOST_NAME]
+    cdef char lower[MAX_NAME]
     cdef Key name, description
     cdef uint32_t j
     f.name = f.callback = f.description = 0
@@ -503,7 +503,7 @@ cdef int register_function(State* L) noexcept nogil:
         return raise_error(L, wrong)
     name = string_at(L, f.name)
     description = string_at(L, f.description)
-    if not is_plain_name(name.bytes, name.size) or name.size >= MOST_NAME:
+    if not is_plain_name(name.bytes, name.size) or name.size >= MAX_NAME:
         return raise_error(L, b"ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one"
                               b" character long")
     for j in range(name.size):

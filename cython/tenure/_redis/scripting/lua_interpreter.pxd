@@ -21,8 +21,8 @@ cdef enum:
     KEPT_SCRIPTS = 500
     SLOTS = 2048                # of the hash tables that find scripts
     KEPT_NAMES = 64             # of commands
-    MOST_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
-    MOST_HELD_NS = 125000000    # the limit for a script that cannot pause: in MULTI, or inside a library function
+    MAX_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
+    MAX_HELD_NS = 125000000    # the limit for a script that cannot pause: in MULTI, or inside a library function
 
 cdef enum ScriptFlags:
     SCRIPT_NO_WRITES = 1 << 0

@@ -18,8 +18,8 @@ from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
-    MOST_TEXT = 64 << 20       # bytes of JSON
-    MOST_SETTING = 1000000
+    MAX_TEXT = 64 << 20       # bytes of JSON
+    MAX_SETTING = 1000000
     DEFAULT_DEPTH = 1000
     DEFAULT_PRECISION = 14
 
@@ -38,7 +38,7 @@ cdef void reset_json(Interpreter* i) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef void put(State* L, Interpreter* i, const char* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MOST_TEXT or not i.text.reserve(i.text.size + size):
+    if i.text.size + size > MAX_TEXT or not i.text.reserve(i.text.size + size):
         lua.raise_(L, b"not enough memory")
     memcpy(i.text.data + i.text.size, bytes, size)
     i.text.size += size
@@ -573,8 +573,8 @@ cdef int encode_number_precision(State* L) noexcept nogil:
 cdef int encode_sparse_array(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     i.json_sparse_convert = take_flag(L, 1, i.json_sparse_convert)
-    i.json_sparse_ratio = take_number(L, 2, 0, MOST_SETTING, i.json_sparse_ratio)
-    i.json_sparse_safe = take_number(L, 3, 0, MOST_SETTING, i.json_sparse_safe)
+    i.json_sparse_ratio = take_number(L, 2, 0, MAX_SETTING, i.json_sparse_ratio)
+    i.json_sparse_safe = take_number(L, 3, 0, MAX_SETTING, i.json_sparse_safe)
     lua.pushboolean(L, i.json_sparse_convert)
     lua.pushnumber(L, i.json_sparse_ratio)
     lua.pushnumber(L, i.json_sparse_safe)

@@ -5,9 +5,7 @@ from posix.time cimport CLOCK_THREAD_CPUTIME_ID, clock_gettime, timespec
 
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
 from tenure._redis.scripting.lua cimport LUA_COUNT_HOOK, lua
-from tenure._redis.scripting.lua_interpreter cimport (
-    MOST_HELD_NS, MOST_STACK, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED,
-)
+from tenure._redis.scripting.lua_interpreter cimport MAX_HELD_NS, MAX_STACK, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED
 
 cdef enum:
     LOOK_STEPS = 4096
@@ -27,7 +25,7 @@ cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil:
 
 
 cdef void check_soon_if_late(Interpreter* i) noexcept nogil:
-    if clock_monotonic_coarse_ns() > i.slice_end_ns + MOST_HELD_NS:
+    if clock_monotonic_coarse_ns() > i.slice_end_ns + MAX_HELD_NS:
         i.hurried = True
         lua.sethook(i.main, i.hook, LUA_COUNT_HOOK, 1)
 
@@ -55,13 +53,13 @@ cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
     """
     cdef timespec own
     cdef int64_t own_ns
-    if now_ns < i.slice_end_ns + MOST_HELD_NS:
+    if now_ns < i.slice_end_ns + MAX_HELD_NS:
         return False
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own)
     own_ns = <int64_t>own.tv_sec * 1000000000 + own.tv_nsec + 1
     if i.held_from_ns == 0:
         i.held_from_ns = own_ns
-    return own_ns - i.held_from_ns > MOST_HELD_NS
+    return own_ns - i.held_from_ns > MAX_HELD_NS
 
 
 cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
@@ -86,5 +84,5 @@ cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
 
 cdef void descend(State* L, const Interpreter* i) noexcept nogil:
     cdef char here
-    if i.stack_at - <uintptr_t>&here > MOST_STACK:      # it grows downwards
+    if i.stack_at - <uintptr_t>&here > MAX_STACK:      # it grows downwards
         lua.raise_(L, b"stack overflow")

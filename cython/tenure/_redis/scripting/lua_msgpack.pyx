@@ -13,15 +13,15 @@ from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
-    MOST_BYTES = 64 << 20
-    MOST_NESTING = 16
-    MOST_DEPTH = 1000           # of what is read
+    MAX_BYTES = 64 << 20
+    MAX_NESTING = 16
+    MAX_DEPTH = 1000           # of what is read
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef void put(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MOST_BYTES or not i.text.reserve(i.text.size + size):
+    if i.text.size + size > MAX_BYTES or not i.text.reserve(i.text.size + size):
         lua.raise_(L, b"not enough memory")
     memcpy(i.text.data + i.text.size, bytes, size)
     i.text.size += size
@@ -132,7 +132,7 @@ cdef void put_value(State* L, Interpreter* i, int level) noexcept nogil:
         put_head(L, i, 0xC3 if lua.toboolean(L, -1) else 0xC2, 0, 0)
     elif type == LUA_NUMBER:
         put_number(L, i, lua.tonumber(L, -1))
-    elif type == LUA_TABLE and level < MOST_NESTING:
+    elif type == LUA_TABLE and level < MAX_NESTING:
         put_table(L, i, level)
     else:
         put_head(L, i, 0xC0, 0, 0)
@@ -186,7 +186,7 @@ cdef void push_string(State* L, Packed* p, uint64_t size) noexcept nogil:
 cdef void push_table(State* L, Packed* p, uint64_t count, bint pairs) noexcept nogil:
     cdef uint64_t at
     p.depth += 1
-    if p.depth > MOST_DEPTH or not lua.checkstack(L, 4):
+    if p.depth > MAX_DEPTH or not lua.checkstack(L, 4):
         lua.raise_(L, b"too many nested tables in input")
     lua.createtable(L, 0, 0)
     for at in range(count):

@@ -33,9 +33,9 @@ cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* word, size_t word_size) noexcept
 
 cdef enum:
-    MOST_CAPTURES = 32
-    MOST_DEPTH = 200            # of the matcher's recursion
-    MOST_BYTES = 64 << 20       # of what gsub makes
+    MAX_CAPTURES = 32
+    MAX_DEPTH = 200            # of the matcher's recursion
+    MAX_BYTES = 64 << 20       # of what gsub makes
     OPEN = -1                   # sizes of captures
     PLACE = -2
 
@@ -51,7 +51,7 @@ cdef struct Match:
     const char* pattern_end
     int depth
     int count
-    Capture captures[MOST_CAPTURES]
+    Capture captures[MAX_CAPTURES]
 
 
 # -------------------------------------------------------------------------------------------------------- single bytes
@@ -191,7 +191,7 @@ cdef const char* match_fewest(Match* m, const char* s, const char* p, const char
 
 cdef const char* match_opened(Match* m, const char* s, const char* p, int64_t size) noexcept nogil:
     cdef const char* found
-    if m.count == MOST_CAPTURES:
+    if m.count == MAX_CAPTURES:
         lua.raise_(m.state, b"too many captures")
     m.captures[m.count].at = s
     m.captures[m.count].size = size
@@ -236,7 +236,7 @@ cdef bint is_frontier(Match* m, const char* s, const char* p, const char* behind
 cdef const char* match_rest(Match* m, const char* s, const char* p) noexcept nogil:
     """Match the pattern from `p` against the text from `s`. Returns the end of the match, or null."""
     cdef const char* found
-    if m.depth == MOST_DEPTH:
+    if m.depth == MAX_DEPTH:
         lua.raise_(m.state, b"pattern too complex")
     m.depth += 1
     found = match_here(m, s, p)
@@ -444,7 +444,7 @@ cdef int gmatch(State* L) noexcept nogil:
 
 cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
     """Append to gsub's result, which is kept in pieces: see `keep_piece`."""
-    if m.interpreter.text.size + size > MOST_BYTES or not m.interpreter.text.reserve(m.interpreter.text.size + size):
+    if m.interpreter.text.size + size > MAX_BYTES or not m.interpreter.text.reserve(m.interpreter.text.size + size):
         lua.raise_(m.state, b"not enough memory")
     memcpy(m.interpreter.text.data + m.interpreter.text.size, bytes, size)
     m.interpreter.text.size += size

@@ -8,14 +8,14 @@ from libc.string cimport memchr, memcpy, strlen
 
 from tenure._net.resp cimport emit_bulk, emit_error, emit_raw
 from tenure._redis.call cimport (
-    MOST_REPLY, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
+    MAX_REPLY, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
 )
 from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, lua, pop
 from tenure._redis.scripting.lua_interpreter cimport interpreter_of
 from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
-    MOST_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
+    MAX_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
     NAME_ERR = 1                # upvalues
     NAME_OK = 2
     NAME_DOUBLE = 3
@@ -348,11 +348,11 @@ cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil
             reply_nil(c)
     elif type != LUA_TABLE:
         reply_nil(c)
-    elif depth >= MOST_DEPTH or not lua.checkstack(L, 4):
+    elif depth >= MAX_DEPTH or not lua.checkstack(L, 4):
         c.lost = c.lost or not emit_error(c.reply, b"ERR reached lua stack limit", 27)
     else:
         look_up(L, interpreter_of(L), 1)        # a table may be returned any number of times, even inside itself
         if not reply_special(L, c, protocol, depth + 1):
             reply_elements(L, c, protocol, depth + 1)
-    c.lost = c.lost or c.reply.size > MOST_REPLY
+    c.lost = c.lost or c.reply.size > MAX_REPLY
     pop(L, 1)

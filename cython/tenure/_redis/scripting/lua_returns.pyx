@@ -12,8 +12,8 @@ from libc.string cimport memcmp, strlen
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    MOST_NAMES = 8
-    MOST_LEVELS = 200           # of blocks and brackets, as with Lua itself
+    MAX_NAMES = 8
+    MAX_LEVELS = 200           # of blocks and brackets, as with Lua itself
 
 cdef struct Token:
     # A token; empty at the end of the text. A string literal is one token.
@@ -110,7 +110,7 @@ cdef uint32_t find_names(const char* at, const char* end, Token* names) noexcept
     cdef Token t = token_at(at, end), name, next_
     cdef uint32_t count = 0, i
     while t.size:
-        if is_(t, b"local") and count < MOST_NAMES:
+        if is_(t, b"local") and count < MAX_NAMES:
             name = token_behind(t, end)
             next_ = token_behind(name, end)
             if is_(next_, b"="):
@@ -161,9 +161,9 @@ cdef int step_of(Token t, bint* is_function) noexcept nogil:
 
 cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nogil:
     """Mark the bytes before which a parenthesis goes. Returns the number of pairs."""
-    cdef Token names[MOST_NAMES]
-    cdef Return returns[MOST_LEVELS]            # the return statements that are still open
-    cdef bint functions[MOST_LEVELS]            # which levels are functions
+    cdef Token names[MAX_NAMES]
+    cdef Return returns[MAX_LEVELS]            # the return statements that are still open
+    cdef bint functions[MAX_LEVELS]            # which levels are functions
     cdef uint32_t count = find_names(begin, end, names), open_ = 0, pairs = 0, level = 0, inside = 0
     cdef const char* behind = begin             # the end of the last token
     cdef bint is_function
@@ -183,7 +183,7 @@ cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nog
             return pairs
         step = step_of(t, &is_function)
         if step > 0:
-            if level == MOST_LEVELS:
+            if level == MAX_LEVELS:
                 return 0
             functions[level] = is_function
             inside += is_function
@@ -193,7 +193,7 @@ cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nog
             inside -= functions[level]
         next_ = token_behind(t, end)
         if is_(t, b"return") and not ends_statement(next_) and (inside == 0 or returns_one(next_, end, names, count)):
-            if open_ == MOST_LEVELS:
+            if open_ == MAX_LEVELS:
                 return 0
             returns[open_].at = next_.at
             returns[open_].level = level

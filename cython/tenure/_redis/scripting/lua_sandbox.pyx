@@ -53,7 +53,7 @@ cdef extern from *:
     Spare* spare_ones() noexcept nogil
 
 cdef enum:
-    MOST_BYTES = 256 << 20      # of a state
+    MAX_BYTES = 256 << 20      # of a state
     KEPT_BYTES = 16 << 20       # a larger state is not reused
     KEPT_SPARE = 4
     SLOT_BYTES = 8              # of an element of a table
@@ -176,7 +176,7 @@ return globals, names, library_globals, function() return finish(xpcall(begin())
 cdef void* allocate(void* self, void* block, size_t old_bytes, size_t new_bytes) noexcept nogil:
     cdef Interpreter* i = <Interpreter*>self
     cdef void* found
-    if new_bytes > old_bytes and i.used_bytes + (new_bytes - old_bytes) > MOST_BYTES:
+    if new_bytes > old_bytes and i.used_bytes + (new_bytes - old_bytes) > MAX_BYTES:
         return NULL
     found = i.allocate(i.allocate_data, block, old_bytes, new_bytes)
     if found != NULL or new_bytes == 0:

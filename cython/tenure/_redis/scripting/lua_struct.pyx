@@ -16,9 +16,9 @@ from tenure._redis.scripting.lua cimport LUA_NIL, LUA_NUMBER, LUA_STRING, Functi
 from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 
 cdef enum:
-    MOST_BYTES = 64 << 20
-    MOST_INTEGER = 32           # bytes of one
-    MOST_COUNT = 1 << 30
+    MAX_BYTES = 64 << 20
+    MAX_INTEGER = 32           # bytes of one
+    MAX_COUNT = 1 << 30
     ALIGNMENT = 8
 
 cdef struct Format:
@@ -45,7 +45,7 @@ cdef size_t take_count(State* L, Format* f, size_t otherwise) noexcept nogil:
         return otherwise
     while c"0" <= f.at[0] <= c"9":
         count = count * 10 + (f.at[0] - c"0")
-        if count > MOST_COUNT:
+        if count > MAX_COUNT:
             lua.raise_(L, b"integral size overflow")
         f.at += 1
     return count
@@ -71,8 +71,8 @@ cdef size_t size_of(State* L, Format* f) noexcept nogil:
         return take_count(L, f, 1)
     if kind == c"i" or kind == c"I":
         size = take_count(L, f, 4)
-        if size > MOST_INTEGER:
-            lua.raise_(L, b"integral size %d is larger than limit of %d", <int>size, <int>MOST_INTEGER)
+        if size > MAX_INTEGER:
+            lua.raise_(L, b"integral size %d is larger than limit of %d", <int>size, <int>MAX_INTEGER)
         return size
     if kind != c"s" and kind != c" " and kind != c"<" and kind != c">" and kind != c"!":
         snprintf(text, sizeof(text), b"invalid format option '%c'", kind)
@@ -124,7 +124,7 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 
 cdef char* room(State* L, Interpreter* i, size_t size) noexcept nogil:
     """Append room to the packed bytes, for the caller to fill."""
-    if i.text.size + size > MOST_BYTES or not i.text.reserve(i.text.size + size + 1):
+    if i.text.size + size > MAX_BYTES or not i.text.reserve(i.text.size + size + 1):
         lua.raise_(L, b"not enough memory")
     i.text.size += size
     return i.text.data + i.text.size - size

@@ -23,10 +23,10 @@ cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept
 
 cdef enum:
-    MOST_TEXT = 1 << 20         # bytes of all users together
-    MOST_RULE = 1 << 12
+    MAX_TEXT = 1 << 20         # bytes of all users together
+    MAX_RULE = 1 << 12
     # The limit for one user's patterns, and for its rules, because each is compared with all others.
-    MOST_PATTERNS = 1 << 14
+    MAX_PATTERNS = 1 << 14
 
 cdef struct Draft:
     # A user's line in parts; words with a space before each.
@@ -151,7 +151,7 @@ cdef const char* set_password(Draft* d, Key rule) noexcept nogil:
         if drop(&d.passwords, word):
             return NULL
         return NO_PASSWORD
-    if d.passwords.size > MOST_PATTERNS:
+    if d.passwords.size > MAX_PATTERNS:
         return TOO_MANY
     put_deduplicated(d, &d.passwords, word)
     d.without_password = d.by_setting = False
@@ -167,20 +167,20 @@ cdef const char* add_pattern(Draft* d, Vec[char]* patterns, Key pattern, const c
         return all
     if pattern.size == 2 and pattern.bytes[1] == c"*":
         patterns.clear()
-    if patterns.size > MOST_PATTERNS:
+    if patterns.size > MAX_PATTERNS:
         return TOO_MANY
     put_deduplicated(d, patterns, pattern)
     return NULL
 
 
 cdef const char* set_rule(Draft* d, Key rule) noexcept nogil:
-    cdef char lower[MOST_RULE]
+    cdef char lower[MAX_RULE]
     cdef const Command* command
     cdef const Command* whole
     cdef Key words[2]
     cdef Key name
     cdef uint32_t i, size = rule.size
-    if rule.size > MOST_RULE or rule.size < 2:
+    if rule.size > MAX_RULE or rule.size < 2:
         return UNKNOWN
     for i in range(rule.size):
         lower[i] = rule.bytes[i] + 32 if c"A" <= rule.bytes[i] <= c"Z" else rule.bytes[i]
@@ -210,7 +210,7 @@ cdef const char* set_rule(Draft* d, Key rule) noexcept nogil:
             command = command_of(words, 2)
             if words[1].size == 0 or (command == whole and whole.run == NULL and not whole.flags & FLAG_SESSION):
                 return UNKNOWN
-    if d.rules.size > MOST_PATTERNS:
+    if d.rules.size > MAX_PATTERNS:
         return TOO_MANY
     drop_rules(&d.rules, name)
     put(d, &d.rules, rule)
@@ -366,7 +366,7 @@ cdef bint keep(Call* c, const Vec[char]* text) noexcept nogil:
     if text.size:
         value.bytes = text.data
         value.size = <uint32_t>text.size
-    if text.size > MOST_TEXT:
+    if text.size > MAX_TEXT:
         reply_error(c, b"ERR the rules of all users together are too long")
         return False
     return changed(c, put_string(&c.store.head, OWN_DATABASE, key_from(b"users"), 0, value))

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["describe_continuous_backups", "update_continuous_backups"]
 
-MOST_DAYS = 35
+MAX_DAYS = 35
 
 
 def known(reader: Reader, name: str) -> Table:
@@ -58,7 +58,7 @@ def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: Circum
 
     def work(writer: Writer) -> Answer:
         table = known(writer, name)
-        days = (wanted.recovery_period_in_days or MOST_DAYS) if wanted.point_in_time_recovery_enabled else 0
+        days = (wanted.recovery_period_in_days or MAX_DAYS) if wanted.point_in_time_recovery_enabled else 0
         table = replace(table, recovery_days=days)
         save_table(writer, table)
         return {"ContinuousBackupsDescription": described(table)}

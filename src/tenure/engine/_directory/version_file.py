@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 __all__ = ["FILE_NAME", "note_build", "written_by"]
 
 FILE_NAME = "version"
-MOST_CHARACTERS = 100
+MAX_CHARACTERS = 100
 
 
 def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
@@ -31,6 +31,6 @@ def written_by(directory: str | os.PathLike[str]) -> str | None:
     """Return the version that last wrote to this directory, or None if it left no record."""
     try:
         with (Path(directory) / FILE_NAME).open(encoding="utf-8") as text:
-            return text.read(MOST_CHARACTERS).strip() or None
+            return text.read(MAX_CHARACTERS).strip() or None
     except (OSError, ValueError):
         return None

@@ -7,7 +7,7 @@ The leader does this in two steps. Each is recorded in the configuration, so the
 
 The group never has fewer copies than before, and the old id never votes again, so this is safe to automate. Starting a
 member on an empty directory by mistake loses nothing either, because its old directory was out of use. But repeated
-losses would use up ids and hide a fault, so after MOST_A_DAY replacements an operator must ask for the next.
+losses would use up ids and hide a fault, so after MAX_A_DAY replacements an operator must ask for the next.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.engine.protocol import Membership
 
-__all__ = ["MOST_A_DAY", "Replacer"]
+__all__ = ["MAX_A_DAY", "Replacer"]
 
 logger = logging.getLogger("tenure.engine")
 
-MOST_A_DAY = 4
+MAX_A_DAY = 4
 DAY_S = 86_400.0
 PAUSE_S = 0.2
 STEP_S = 10.0
@@ -74,7 +74,7 @@ class Replacer:
         self._asked: set[int] = set()  # by an operator
         self._given: dict[tuple[int, int], int] = {}  # (voter, instance of its blank process) -> new id
         self._seen: dict[int, float] = {}  # id of a replacement -> when it was first seen
-        self._begun_s: collections.deque[float] = collections.deque(maxlen=MOST_A_DAY)
+        self._begun_s: collections.deque[float] = collections.deque(maxlen=MAX_A_DAY)
 
     def ask(self, id: int) -> None:
         """Replace this voter at an operator's request, even if automatic replacement is off or exhausted.
@@ -113,7 +113,7 @@ class Replacer:
             Notice(
                 "replacements_used_up",
                 (id,),
-                f"member {id} is not replaced automatically: {MOST_A_DAY} members lost their disks within a day; "
+                f"member {id} is not replaced automatically: {MAX_A_DAY} members lost their disks within a day; "
                 f"find out why, then replace it with {self._membership_status.remedies.replace.format(id=id)}",
             )
             for id in waiting
@@ -124,7 +124,7 @@ class Replacer:
 
     def _is_exhausted(self) -> bool:
         begun = self._begun_s
-        return len(begun) == MOST_A_DAY and time.monotonic() - begun[0] < DAY_S
+        return len(begun) == MAX_A_DAY and time.monotonic() - begun[0] < DAY_S
 
     def _run(self) -> None:
         try:

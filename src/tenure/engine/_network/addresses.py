@@ -14,7 +14,7 @@ from tenure.config import refuse
 
 __all__ = ["format_address", "is_unspecified", "parse_dial_address", "resolve_listen_address"]
 
-MOST_NAME_CHARACTERS = 253
+MAX_NAME_CHARACTERS = 253
 
 
 def parse_dial_address(field: str, text: str, *, insecure: bool = False) -> tuple[str, int]:
@@ -83,7 +83,7 @@ def name(field: str, host: str) -> str:
         encoded = host.encode("idna").decode()
     except UnicodeError:
         encoded = ""
-    if not 0 < len(encoded) <= MOST_NAME_CHARACTERS or not encoded.isprintable() or " " in encoded or ":" in encoded:
+    if not 0 < len(encoded) <= MAX_NAME_CHARACTERS or not encoded.isprintable() or " " in encoded or ":" in encoded:
         raise refuse(field, f"{host!r} is neither a numeric address nor a name")
     return encoded
 

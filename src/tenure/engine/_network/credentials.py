@@ -41,7 +41,7 @@ logger = logging.getLogger("tenure.engine")
 
 SECRET_BYTES = 32
 LEAST_CHARACTERS = 32  # long enough that a recorded handshake does not allow guessing the secret
-MOST_FILE_BYTES = 64 << 10
+MAX_FILE_BYTES = 64 << 10
 POLL_S = 1.0
 REMEDY = "make one with `tenure secret`"
 BYTE_ORDER_MARK = "\ufeff"  # some editors start a file with it
@@ -66,7 +66,7 @@ def read_marked(path: str | os.PathLike[str], field: str) -> str:
     try:
         with Path(path).open("rb") as stream:
             mode = os.fstat(stream.fileno()).st_mode
-            content = stream.read(MOST_FILE_BYTES + 1)
+            content = stream.read(MAX_FILE_BYTES + 1)
         text = content.decode()
     except OSError as error:
         raise CredentialsError(f"{field}: cannot read {path}: {error.strerror}", path=str(path), field=field) from error
@@ -78,7 +78,7 @@ def read_marked(path: str | os.PathLike[str], field: str) -> str:
         raise CredentialsError(
             f"{field}: every user of this machine may read {path}: chmod 600 {path}", path=str(path), field=field
         )
-    if len(content) > MOST_FILE_BYTES:
+    if len(content) > MAX_FILE_BYTES:
         raise CredentialsError(f"{field}: {path} is too large", path=str(path), field=field)
     return text
 

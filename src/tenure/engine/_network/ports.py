@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["free_ports", "reserved_ports"]
 
 PORTS = range(20_000, 32_768)  # below those that Linux gives to outgoing connections while a member is down
-MOST_TRIES = 1000
+MAX_TRIES = 1000
 
 
 @contextmanager
@@ -30,7 +30,7 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
     """
     ports: list[int] = []
     # A generator of its own, since processes with the same seed would try the same ports.
-    candidates = random.Random().sample(PORTS, min(len(PORTS), MOST_TRIES))
+    candidates = random.Random().sample(PORTS, min(len(PORTS), MAX_TRIES))
     with ExitStack() as holders:
         while len(ports) < count:
             if not candidates:

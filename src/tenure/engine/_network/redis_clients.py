@@ -20,7 +20,7 @@ __all__ = ["RedisClients", "RedisProperties"]
 
 logger = logging.getLogger("tenure.engine")
 
-MOST_IO_THREADS = 64
+MAX_IO_THREADS = 64
 
 
 class RedisPlace(NamedTuple):
@@ -51,8 +51,8 @@ class RedisClients:
     """
 
     def __init__(self, address: str | None, listen: str | None, password: str | None, io_threads: object) -> None:
-        if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MOST_IO_THREADS:
-            raise refuse("io_threads", f"{io_threads!r} is not a number of threads, 0 to {MOST_IO_THREADS}")
+        if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MAX_IO_THREADS:
+            raise refuse("io_threads", f"{io_threads!r} is not a number of threads, 0 to {MAX_IO_THREADS}")
         if io_threads and address is None and listen is None:
             raise refuse("io_threads", "are for Redis clients: pass `redis`, too")
         self._addresses = (address, listen)

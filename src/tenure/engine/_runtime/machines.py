@@ -18,7 +18,7 @@ __all__ = ["Machines", "checked_machines"]
 
 logger = logging.getLogger("tenure.engine")
 
-MOST_GROUPS = 1024
+MAX_GROUPS = 1024
 
 
 class Machines(NamedTuple):
@@ -50,8 +50,8 @@ def load_request_languages() -> None:
 
 def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
     """Create the state machines of the groups after the first."""
-    if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MOST_GROUPS:
-        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MOST_GROUPS}")
+    if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MAX_GROUPS:
+        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MAX_GROUPS}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
         raise refuse("groups", "several groups need the native key-value store")
     try:

@@ -23,7 +23,7 @@ DUMP_NAME, DUMP_VERSION = b"TENUREKV", 1
 COUNTER_BITS = 16
 LEAST, MOST = -(1 << 63), (1 << 63) - 1
 LONGEST_APPENDED = 4 << 20
-MOST_DIGITS = 19
+MAX_DIGITS = 19
 
 
 def is_dump(state: bytes) -> bool:
@@ -204,6 +204,6 @@ def may_end(command: Command, end: int) -> bool:
 def integer(value: bytes) -> int | None:
     """The number that a value spells: decimal, 64 bits, without spaces or leading zeros."""
     digits = value.removeprefix(b"-")
-    if not digits.isdigit() or len(digits) > MOST_DIGITS or (digits[:1] == b"0" and value != b"0"):
+    if not digits.isdigit() or len(digits) > MAX_DIGITS or (digits[:1] == b"0" and value != b"0"):
         return None
     return found if LEAST <= (found := int(value)) <= MOST else None
