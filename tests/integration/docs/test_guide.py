@@ -46,9 +46,9 @@ DOCUMENTS = [
     "docs/security.md",
     "docs/dynamodb.md",
     "docs/testing.md",
-    "docs/simulator.md",
-    "docs/model.md",
-    "docs/lease-safety.md",
+    "docs/internals/simulator.md",
+    "docs/internals/model.md",
+    "docs/internals/lease-safety.md",
 ]
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
