@@ -10,7 +10,6 @@ from tests.ports import free_addresses
 
 ROOT = Path(__file__).parents[3]
 RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its documents; see `record_examples.py`
-FORMER = ["docs/guide.md", "docs/coordination.md"]  # pages of earlier releases whose examples have moved
 RELEASES = ROOT / "tests" / "releases.txt"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)  # no language: nothing to run
 PORT = re.compile(r"\b71\d\d\b")
@@ -23,33 +22,35 @@ class Block:
     line: int
 
 
+def pages() -> list[str]:
+    """The README and every page of the manual."""
+    return ["README.md", *sorted(str(path.relative_to(ROOT)) for path in (ROOT / "docs").rglob("*.md"))]
+
+
 def releases() -> list[str]:
     """Their commits, the oldest first."""
     return [line.split()[0] for line in RELEASES.read_text().splitlines() if line.strip() and not line.startswith("#")]
 
 
 def released(document: str = "*.md") -> list[str]:
-    """The recorded documents whose examples differ from those of the current version and of later releases."""
+    """The recorded documents whose examples are those of no current page, and of no page of a later release."""
     found: list[str] = []
-    seen: dict[str, list[list[str]]] = {}
+    seen = [examples(page) for page in pages()]
     for commit in reversed(releases()):
-        folder = RELEASED / commit
-        for path in sorted(folder.rglob(document)):
-            page = str(path.relative_to(folder))
+        for path in sorted((RELEASED / commit).rglob(document)):
             name = str(path.relative_to(ROOT))
-            if (shown := examples(name)) not in seen.setdefault(page, [examples(page)]):
+            if (shown := examples(name)) not in seen:
                 found.append(name)
-                seen[page].append(shown)
+                seen.append(shown)
     return found
 
 
 def examples(document: str) -> list[str]:
-    path = ROOT / document
-    return [match[0] for match in FENCE.finditer(path.read_text(encoding="utf-8")) if match[1]] if path.exists() else []
+    return [match[0] for match in FENCE.finditer((ROOT / document).read_text(encoding="utf-8")) if match[1]]
 
 
-def blocks(document: str, section: str | None = None) -> list[Block]:
-    """All fenced blocks, or those below one heading of the second level."""
+def parsed(document: str, section: str | None = None) -> list[Block]:
+    """All fenced blocks as they are written, or those below one heading of the second level."""
     text = (ROOT / document).read_text(encoding="utf-8")
     begin, end = 0, len(text)
     if section is not None:
@@ -57,7 +58,12 @@ def blocks(document: str, section: str | None = None) -> list[Block]:
         end = text.find("\n## ", begin + 1) % (len(text) + 1)
     found = [Block(m[1], m[2], text[: m.start()].count("\n") + 2) for m in FENCE.finditer(text, begin, end)]
     assert text.count("```", begin, end) == 2 * len(found), "a fence is not closed"
-    return with_free_ports(found)
+    return found
+
+
+def blocks(document: str, section: str | None = None) -> list[Block]:
+    """The same blocks, ready to be run."""
+    return with_free_ports(parsed(document, section))
 
 
 def with_free_ports(found: list[Block]) -> list[Block]:

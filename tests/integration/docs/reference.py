@@ -193,7 +193,8 @@ def leaves(group: click.Group, context: click.Context) -> Iterator[tuple[click.C
 
 def options(context: click.Context) -> list[tuple[str, str]]:
     records = (one.get_help_record(context) for one in context.command.get_params(context) if "--help" not in one.opts)
-    found = [(option, " ".join(text.split())) for option, text in filter(None, records) if text]
+    # Markdown would take "[default: 1] [required]" for a link.
+    found = [(option, " ".join(text.split()).replace("] [", "; ")) for option, text in filter(None, records) if text]
     return [(f"`{re.sub('(INTEGER|FLOAT) RANGE', 'NUMBER', option)}`", text) for option, text in found]
 
 
@@ -229,7 +230,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "README.md": headline_figures,
     "docs/settings.md": settings,
     "docs/errors.md": error_tables,
-    "docs/metrics.md": metrics,
+    "docs/monitoring.md": metrics,
     "docs/command-line.md": command_line,
     "docs/c-interface.md": c_interface,
     "docs/redis.md": redis_commands,

@@ -2,8 +2,8 @@
 
 So are those of all releases, since users have copied them.
 
-Python blocks of one document share a namespace; console blocks share a shell. A block of TOML whose first line is a
-comment with a file name becomes that file. Ports in the documents are exchanged for free ones.
+Python blocks of one document share a namespace; console blocks share a shell. A block whose first line is a
+comment with a file name becomes that file, for the shell. Ports in the documents are exchanged for free ones.
 """
 
 from __future__ import annotations
@@ -22,34 +22,35 @@ import pytest
 
 import tenure
 
-from .documents import RELEASED, Block, blocks, commands, released, releases
+from .documents import RELEASED, ROOT, Block, blocks, commands, examples, pages, parsed, released, releases
 
 DOCUMENTS = [
     "README.md",
     "docs/getting-started.md",
     "docs/python-api.md",
-    "docs/max-age.md",
-    "docs/state-machines.md",
-    "docs/transactions.md",
-    "docs/watch-and-locks.md",
+    "docs/guarantees.md",
     "docs/workers.md",
-    "docs/rate-limits.md",
-    "docs/schedules.md",
-    "docs/json-and-flags.md",
-    "docs/shell.md",
-    "docs/sharding.md",
+    "docs/transactions-and-locks.md",
+    "docs/flags-limits-schedules.md",
+    "docs/testing.md",
+    "docs/engine.md",
+    "docs/redis.md",
+    "docs/dynamodb.md",
     "docs/operations.md",
-    "docs/admin-page.md",
+    "docs/security.md",
+    "docs/monitoring.md",
     "docs/backup.md",
     "docs/migration.md",
-    "docs/redis.md",
-    "docs/security.md",
-    "docs/dynamodb.md",
-    "docs/testing.md",
-    "docs/internals/simulator.md",
-    "docs/internals/model.md",
+    "docs/command-line.md",
     "docs/internals/lease-safety.md",
+    "docs/internals/model.md",
+    "docs/internals/simulator.md",
 ]
+ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the tests that run them
+    "docs/recipes.md": "tests/integration/docs/test_recipes.py",
+    "docs/c-interface.md": "tests/integration/capi/test_example.py",
+}
+FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 EARLIER = [page for page in released() if not page.endswith("recipes.md")]  # test_recipes.py has those
@@ -64,17 +65,18 @@ SLOW_PAGES = {
 
 @pytest.fixture
 def place(tmp_path):
-    """A directory to work in, and an environment in which `tenure` is a command."""
-    command = tmp_path / "bin" / "tenure"
-    command.parent.mkdir()
-    # Bash and curl cannot run with a sanitizer's library, so only tenure gets it.
-    preload = os.environ.get("LD_PRELOAD", "")
-    command.write_text(f'#!/bin/sh\nexec env LD_PRELOAD="{preload}" "{sys.executable}" -m tenure.cli "$@"\n')
-    command.chmod(0o755)
+    """A directory to work in, and an environment in which `tenure` and `python` are commands."""
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    # Bash and curl cannot run with a sanitizer's library, so only Python gets it.
+    python = f'env LD_PRELOAD="{os.environ.get("LD_PRELOAD", "")}" "{sys.executable}"'
+    for name, command in {"python": python, "tenure": f"{python} -m tenure.cli"}.items():
+        (programs / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        (programs / name).chmod(0o755)
     work = tmp_path / "work"
     work.mkdir()
     environment = os.environ | {
-        "PATH": f"{command.parent}:{os.environ['PATH']}",
+        "PATH": f"{programs}:{os.environ['PATH']}",
         "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
     }
     return work, environment
@@ -82,10 +84,15 @@ def place(tmp_path):
 
 def write_files(found: list[Block], work: Path) -> None:
     for block in found:
-        if block.language == "toml":
-            name = re.match(r"# (\S+)\n", block.text)
-            assert name, f"line {block.line}: a TOML block names its file in its first line"
+        name = FILE_NAME.match(block.text)
+        assert name or block.language != "toml", f"line {block.line}: a TOML block names its file in its first line"
+        if name:
             (work / name[1]).write_text(block.text)
+
+
+def statements(found: list[Block]) -> list[Block]:
+    """The Python blocks that are not files."""
+    return [block for block in found if block.language == "python" and not FILE_NAME.match(block.text)]
 
 
 def run(command: list[str], script: str, work: Path, environment: dict[str, str]) -> str:
@@ -111,12 +118,10 @@ def run(command: list[str], script: str, work: Path, environment: dict[str, str]
     return output
 
 
-@pytest.mark.parametrize("document", [*DOCUMENTS, *EARLIER])
+@pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if statements(parsed(page))])
 def test_python_examples(document, place):
     work, environment = place
-    found = [block for block in blocks(document) if block.language == "python"]
-    if not found:
-        pytest.skip("no Python in it")
+    found = statements(blocks(document))
     # The blank lines make the line numbers of a traceback those of the document.
     script = ""
     for block in found:
@@ -127,15 +132,17 @@ def test_python_examples(document, place):
 
 @pytest.mark.parametrize(
     "document",
-    [pytest.param(page, marks=pytest.mark.long if page in SLOW_PAGES else ()) for page in (*DOCUMENTS, *EARLIER)],
+    [
+        pytest.param(page, marks=pytest.mark.long if page in SLOW_PAGES else ())
+        for page in (*DOCUMENTS, *EARLIER)
+        if commands(parsed(page))
+    ],
 )
 def test_console_examples(document, place):
     work, environment = place
     found = blocks(document)
     write_files(found, work)
     typed = commands(found)
-    if not typed:
-        pytest.skip("no commands in it")
     tools = ("redis-cli", "redis-server", "curl", "aws")
     needed = [tool for tool in tools if re.search(rf"\b{tool}\b", "\n".join(typed))]
     missing = [tool for tool in needed if not shutil.which(tool)]
@@ -153,6 +160,7 @@ def test_console_examples(document, place):
     if document == "docs/security.md":
         assert output.count('"ready": true') == 3
         assert '{"healthy": true}\nOK\n' in output
+        assert "\nb'green'\n" in output
     if document == "docs/dynamodb.md":
         assert output.count('"ready": true') == 5
         assert '"S": "green"' in output
@@ -179,6 +187,19 @@ def test_the_examples_of_every_release_are_kept():
         assert (RELEASED / commit / "README.md").exists(), how
 
 
+def test_every_page_with_examples_has_a_test():
+    assert {page for page in pages() if examples(page)} == {*DOCUMENTS, *ELSEWHERE}
+    for page, test in ELSEWHERE.items():
+        assert f'"{page}"' in (ROOT / test).read_text(encoding="utf-8")
+
+
+def test_python_blocks_that_become_files_are_run():
+    for document in (*DOCUMENTS, *EARLIER):
+        found = parsed(document)
+        names = [name[1] for block in found if block.language == "python" and (name := FILE_NAME.match(block.text))]
+        assert [name for name in names if f"python {name}" not in commands(found)] == [], document
+
+
 def test_only_known_languages_are_shown():
-    shown = {block.language for document in DOCUMENTS for block in blocks(document)}
+    shown = {block.language for document in DOCUMENTS for block in parsed(document)}
     assert shown <= {"python", "console", "toml", ""}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from .documents import FORMER, ROOT
+from .documents import ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -36,7 +36,7 @@ def test_pages_that_the_code_names_exist() -> None:
     found = subprocess.run(["git", "grep", "-ohE", PAGE], cwd=ROOT, capture_output=True, text=True, check=False)
     if found.returncode == 128:
         pytest.skip("no checkout")
-    named = set(found.stdout.split()) - set(FORMER)
+    named = set(found.stdout.split())
     assert len(named) > 10
     assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
 
