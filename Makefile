@@ -75,6 +75,11 @@ stable-abi: build
 reference: build
 	$(BIN)/python -m tests.integration.docs.reference
 
+# The manual as a site with search, in build/docs. A broken link fails it. It compiles nothing.
+.PHONY: docs
+docs: $(READY)
+	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
+
 # Half an hour under load: flat memory and descriptors, or exit status 1.
 .PHONY: soak
 SOAK_ARGS ?= --minutes 30
@@ -161,7 +166,7 @@ release-check: $(READY)
 	$(BIN)/python -m tests.release_check $(PARTS)
 
 # Coverage-guided fuzzing, a minute for each target; needs clang. `make fuzz FUZZ_SECONDS=600 TARGET=resp`, and for an input that
-# was found, `make fuzz TARGET=resp FUZZ_INPUT=path`. See docs/fuzzing.md.
+# was found, `make fuzz TARGET=resp FUZZ_INPUT=path`. See docs/internals/fuzzing.md.
 .PHONY: fuzz
 FUZZ_SECONDS ?= 60
 FUZZ_ARGS ?=

@@ -45,3 +45,11 @@ def test_no_page_installs_tenure_by_its_name_alone() -> None:
     """It is not on PyPI, so pip would find nothing there, or a stranger's package."""
     by_name = re.compile(r"tenure\[[a-z,]+\](?! @)|pip install ['\"]?tenure\b(?!\S* @)")
     assert [page.name for page in PAGES if by_name.search(page.read_text(encoding="utf-8"))] == []
+
+
+@pytest.mark.parametrize("name", ["README.md", "docs/index.md"])
+def test_a_table_of_pages_has_those_for_users_in_the_order_of_the_site(name: str) -> None:
+    in_site = re.findall(r"^ {6}- ([a-z-]+\.md)$", (ROOT / "mkdocs.yml").read_text(encoding="utf-8"), re.MULTILINE)
+    table = (ROOT / name).read_text(encoding="utf-8")
+    assert re.findall(r"^\| \[[^]]+\]\((?:docs/)?([a-z-]+\.md)\) \|", table, re.MULTILINE) == in_site
+    assert {"index.md", *in_site} == {page.name for page in ROOT.glob("docs/*.md")}

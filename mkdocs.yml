@@ -1,0 +1,116 @@
+# The manual as a site: `make docs`. Neither the build nor the site needs the internet.
+site_name: tenure
+site_dir: build/docs
+use_directory_urls: false # so that the pages also open as files; only the search needs a web server
+exclude_docs: |
+  *.py
+  __pycache__/
+hooks: [docs/hooks.py]
+
+# Every warning fails the build.
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # it would be loaded from another site
+  features: [content.code.copy, navigation.footer, navigation.sections, search.highlight, toc.follow]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate }
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: { permalink: true }
+
+plugins:
+  - search:
+      separator: '[\s\-.,:()]+' # with the dot, "limit" finds `Store.limit`
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [src]
+          options:
+            allow_inspection: false # nothing is imported; the stubs describe compiled classes
+            docstring_style: google
+            docstring_section_style: list
+            docstring_options: { warn_missing_types: false, returns_named_value: false, returns_multiple_items: false }
+            extensions: [docs/signatures.py]
+            filters: public
+            group_by_category: false
+            heading_level: 2
+            inherited_members: true
+            members_order: alphabetical
+            merge_init_into_class: true
+            overloads_only: true
+            separate_signature: true
+            show_bases: false
+            show_if_no_docstring: true
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            signature_crossrefs: true
+            line_length: 78
+
+nav:
+  - Overview: index.md
+  - Start:
+      - getting-started.md
+      - python-api.md
+      - guarantees.md
+      - workers.md
+      - recipes.md
+  - Build:
+      - transactions-and-locks.md
+      - flags-limits-schedules.md
+      - testing.md
+      - engine.md
+      - redis.md
+      - dynamodb.md
+      - c-interface.md
+  - Operate:
+      - operations.md
+      - security.md
+      - monitoring.md
+      - backup.md
+      - migration.md
+      - upgrades.md
+  - Look up:
+      - reference.md
+      - settings.md
+      - errors.md
+      - command-line.md
+      - benchmarks.md
+  - Internals:
+      - internals/index.md
+      - internals/lease-safety.md
+      - internals/membership.md
+      - internals/testing.md
+      - internals/model.md
+      - internals/simulator.md
+      - internals/testing-faults.md
+      - internals/fuzzing.md
+      - internals/reference.md
+      - Design records:
+          - internals/design/0001-raft-core.md
+          - internals/design/0002-host.md
+          - internals/design/0003-time-of-the-store.md
+          - internals/design/0004-memory-in-the-long-run.md
+          - internals/design/0005-tls.md
+          - internals/design/0006-state-machines-in-python.md
+          - internals/design/0007-evaluation.md
+          - internals/design/0008-what-services-build-on.md
+          - internals/design/0009-dynamodb.md
+          - internals/design/0010-groups.md
+          - internals/design/0011-architecture.md
+          - internals/design/0012-attached-processes.md
+          - internals/design/0013-takeover.md
+          - internals/design/0014-bounded-age.md
+          - internals/design/0015-admin-page.md
+          - internals/design/0016-migration.md
+          - internals/design/0017-limits-and-schedules.md

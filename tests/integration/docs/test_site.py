@@ -1,0 +1,95 @@
+"""The manual builds as a site, as by `make docs`, and its reference has every public name."""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import griffe
+import pytest
+from tests.surface.python_names import documented_modules, exported, public_modules
+
+from .documents import ROOT
+
+pytest.importorskip("mkdocs", reason="only the default interpreter has the documentation tools")
+
+pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.timeout(600)]
+
+NOT_PUBLIC = {"tenure.coordinator.json_values", "tenure.coordinator.member_store"}  # named only for tools
+IN_PROSE = {"tenure.__version__"}
+
+
+def build(settings: Path, site: Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "mkdocs", "build", "--config-file", str(settings), "--site-dir", str(site)]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory) -> Path:
+    folder = tmp_path_factory.mktemp("site")
+    done = build(ROOT / "mkdocs.yml", folder)
+    assert done.returncode == 0, done.stderr
+    return folder
+
+
+@pytest.fixture(scope="module")
+def shown(site) -> set[str]:
+    """The dotted names that have a heading in a reference."""
+    text = "".join(page.read_text(encoding="utf-8") for page in site.rglob("reference.html"))
+    return set(re.findall(r'<h\d id="(tenure[\w.]*)"', text))
+
+
+def test_the_reference_has_every_public_name(shown):
+    tree = griffe.load("tenure", search_paths=[ROOT / "src"], allow_inspection=False)
+    modules = public_modules(tree, documented_modules(ROOT) - NOT_PUBLIC)
+    homes = {}  # where each public name is defined
+    for module in modules:
+        for name in exported(module):
+            one = module[name]
+            homes[f"{module.path}.{name}"] = one.canonical_path
+            for member in [*one.members, *one.overloads] if one.is_class else []:
+                if not member.startswith("_"):
+                    homes[f"{module.path}.{name}.{member}"] = f"{one.canonical_path}.{member}"
+    assert {"tenure.open", "tenure.Store.close"} <= homes.keys()
+    # A name that several modules export is shown once.
+    covered = {homes[path] for path in homes.keys() & (shown | IN_PROSE)}
+    assert [path for path, home in homes.items() if home not in covered] == []
+
+
+def test_the_reference_has_inherited_and_compiled_methods_and_nothing_private(shown):
+    assert shown >= {f"tenure.Store.{name}" for name in ("get", "set", "limit", "every", "close", "__getitem__")}
+    assert "tenure.coordinator.KeyValueMachine.get" in shown  # its stub has only overloads
+    assert not shown & {"tenure.Store.__iter__", "tenure.machine.refuse"}
+    assert any(name.endswith(".JsonValues.get") for name in shown)
+
+
+def test_the_search_knows_pages_and_signatures(site):
+    index = json.loads((site / "search" / "search_index.json").read_text(encoding="utf-8"))
+    assert {entry["location"] for entry in index["docs"]} >= {"guarantees.html#leases", "reference.html#tenure.connect"}
+
+
+def test_the_site_loads_nothing_from_elsewhere(site):
+    for page in site.rglob("*.html"):
+        assert not re.search(r'<(?:script|link|img)[^>]*="(?:https?:)?//', page.read_text(encoding="utf-8")), page
+
+
+def test_a_bar_in_a_table_has_no_backslash(site):
+    assert "--how [pause|kill]" in html.unescape((site / "command-line.html").read_text(encoding="utf-8"))
+
+
+@pytest.mark.parametrize(
+    ("link", "complaint"),
+    [("#title", None), ("missing.md", "the target is not found"), ("#missing", "there is no such anchor")],
+)
+def test_a_broken_link_fails_the_build(link, complaint, tmp_path):
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs" / "index.md").write_text(f"# Title\n\n[link]({link})\n")
+    settings = tmp_path / "mkdocs.yml"
+    settings.write_text(f"INHERIT: {ROOT / 'mkdocs.yml'}\nnav: [index.md]\nhooks: []\n")
+    done = build(settings, tmp_path / "site")
+    assert (done.returncode == 0) == (complaint is None), done.stderr
+    assert (complaint or "") in done.stderr
