@@ -1,7 +1,8 @@
 """How a group begins, and how its members come back: lost disks, old copies, and members that are written into a file.
 
-docs/lease-safety.md, rules 9 to 11, with real processes and directories. In each test something that was acknowledged
-would be lost, or a second group would answer in addition to the first, if empty or old directories counted like others.
+docs/internals/lease-safety.md, rules 9 to 11, with real processes and directories. In each test something that was
+acknowledged would be lost, or a second group would answer in addition to the first, if empty or old directories counted
+like others.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Coverage-guided fuzzing of everything that reads bytes it cannot trust: `python -m tests.fuzz --seconds 600`.
 
-See `docs/fuzzing.md`. First the canary: a target that fails for one input in 2^48, which an engine that
+See `docs/internals/fuzzing.md`. First the canary: a target that fails for one input in 2^48, which an engine that
 follows coverage finds in seconds. If it is not found, nothing that follows would mean anything.
 
 Ends with status 1 when something was found, and prints how to see it again.

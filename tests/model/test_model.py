@@ -16,7 +16,7 @@ import pytest
 from tenure._dev.proof import model_search
 from tenure.sim.model import GAPS, INVARIANTS, LONG_WORLDS, NOT_EXPRESSED, WORLDS, Result, World, explore, main
 
-DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "model.md"
+DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "internals" / "model.md"
 SMALL = World("small enough to be searched many times")
 
 pytestmark = pytest.mark.timeout(600)  # the largest takes 8 s of one idle core

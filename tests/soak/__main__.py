@@ -11,8 +11,8 @@ Steady state is what the second third shows. In the last third no figure may be 
 
 except for threads, of which the admin endpoint starts some for each request: there the minimum counts.
 
-Memory climbs for a while, ever more slowly (`docs/design/0004-memory-in-the-long-run.md` says why): its slope in each
-quarter of the run is shown.
+Memory climbs for a while, ever more slowly (`docs/internals/design/0004-memory-in-the-long-run.md` says why): its
+slope in each quarter of the run is shown.
 
 Ends with exit status 1 when one is, when a request fails, or when the members' states differ at the end.
 """

@@ -1,7 +1,7 @@
 """The interface of a state machine whose requests are evaluated on the leader, so that the log carries only effects.
 
 On the leader, such a machine evaluates *requests* one at a time, each against the results of all earlier ones. On every
-member, it applies the resulting *entries* (`StateMachine.apply`). See docs/design/0007-evaluation.md.
+member, it applies the resulting *entries* (`StateMachine.apply`). See docs/internals/design/0007-evaluation.md.
 
 All functions run on the host's loop thread. `self` is the state machine's. Instants are the group's time in milliseconds
 (_raft/group_time.pyx); the date, which is Unix time, is that plus an offset which the machine keeps in its state.

@@ -1,4 +1,4 @@
-"""Freshness (rule 12 in docs/lease-safety.md): the bound behind reads with `max_age`.
+"""Freshness (rule 12 in docs/internals/lease-safety.md): the bound behind reads with `max_age`.
 
     everything that was committed before this member's clock showed `fresh_ns` is applied here
 

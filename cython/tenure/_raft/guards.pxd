@@ -1,5 +1,5 @@
 """The guards that the proof build can switch off, one bit each. They are numbered like the hazards in
-docs/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at 41.
+docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at 41.
 """
 
 from libc.stdint cimport uint64_t

@@ -1,4 +1,4 @@
-"""The leader's side of the lease (rules 5 and 8 in docs/lease-safety.md)."""
+"""The leader's side of the lease (rules 5 and 8 in docs/internals/lease-safety.md)."""
 
 from tenure._core.lease cimport LeaseWord
 from tenure._raft.state cimport Progress, Raft

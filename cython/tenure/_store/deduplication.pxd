@@ -1,5 +1,5 @@
 """Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
-docs/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
+docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 
 Each client has a *session*, a random number, and counts its requests. What the leader answers to one that changed
 something is kept in the state, in the same batch, and a repetition gets it from there, wherever it arrives.

@@ -1,5 +1,5 @@
 // The memory that a member shares with attached processes, and the system calls on it that Cython cannot express.
-// docs/design/0012-attached-processes.md has the rules A1 to A13.
+// docs/internals/design/0012-attached-processes.md has the rules A1 to A13.
 #pragma once
 #include <fcntl.h>
 #include <sys/mman.h>

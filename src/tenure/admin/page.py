@@ -1,7 +1,7 @@
 """`Page`: the files of the admin page, the requests that it makes, and the access rules for stored data.
 
 The state of the group is as public as /status. Keys and locks need the admin token. Without a token they are shown only
-to this machine, and never to a web site that is open in its browser; see docs/design/0015-admin-page.md.
+to this machine, and never to a web site that is open in its browser; see docs/internals/design/0015-admin-page.md.
 """
 
 from __future__ import annotations

@@ -350,7 +350,7 @@ class GroupEngine:
         )
 
     def history(self) -> dict[str, Any]:
-        """This member's latency `histograms`, and the last 16 `lapses` of its lease; docs/metrics.md has the fields."""
+        """This member's latency `histograms`, and the last 16 `lapses` of its lease; see docs/monitoring.md."""
         self._calls.check()
         return self._core.history()
 

@@ -1,6 +1,6 @@
 """A deterministic cluster simulator, operation histories, and a linearizability checker.
 
-Public: use it to test your own deployments and your own histories. `docs/simulator.md` says how.
+Public: use it to test your own deployments and your own histories. `docs/testing.md` says how.
 """
 
 from tenure.machine import Command, StateMachine

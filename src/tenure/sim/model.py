@@ -2,7 +2,8 @@
 
 Every state of a small world is visited. With all guards on no invariant may fail in any of them; with one guard missing
 the invariant that it is there for must fail, and a shortest trace is printed. The rules are in
-`tenure._dev.proof.model_rules`; `docs/model.md` says how to read them, what they abstract from, and what was found.
+`tenure._dev.proof.model_rules`; `docs/internals/model.md` says how to read them, what they abstract from, and what was
+found.
 """
 
 from __future__ import annotations

@@ -459,7 +459,7 @@ STEPPING_CLOCKS = dataclasses.replace(
     wall_step_max_ns=3600 * S,
 )
 
-# Leader-side evaluation over the real store (docs/design/0007-evaluation.md).
+# Leader-side evaluation over the real store (docs/internals/design/0007-evaluation.md).
 _DECIDING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
     "S01": Scenario(

@@ -19,7 +19,6 @@ pytest.importorskip("mkdocs", reason="only the default interpreter has the docum
 
 pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.timeout(600)]
 
-NOT_PUBLIC = {"tenure.coordinator.json_values", "tenure.coordinator.member_store"}  # named only for tools
 IN_PROSE = {"tenure.__version__"}
 
 
@@ -45,7 +44,7 @@ def shown(site) -> set[str]:
 
 def test_the_reference_has_every_public_name(shown):
     tree = griffe.load("tenure", search_paths=[ROOT / "src"], allow_inspection=False)
-    modules = public_modules(tree, documented_modules(ROOT) - NOT_PUBLIC)
+    modules = public_modules(tree, documented_modules(ROOT))
     homes = {}  # where each public name is defined
     for module in modules:
         for name in exported(module):

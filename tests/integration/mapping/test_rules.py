@@ -1,4 +1,4 @@
-"""The rules of docs/design/0012-attached-processes.md, between real processes."""
+"""The rules of docs/internals/design/0012-attached-processes.md, between real processes."""
 
 import ctypes
 import itertools

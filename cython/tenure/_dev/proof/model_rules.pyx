@@ -2,8 +2,8 @@
 
 Each `*_steps` function adds the successors that one rule allows; whatever may happen at some time may happen now, so delay is
 the choice to let something else happen first. A rule names the guard it keeps (`without(w, GAP_...)` is true where the guard is
-missing). The numbers H01 to H31 and "rule n" are those of docs/lease-safety.md. What the model leaves out only ever
-forbids: pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never
+missing). The numbers H01 to H31 and "rule n" are those of docs/internals/lease-safety.md. What the model leaves out only
+ever forbids: pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never
 make it.
 
 Pure functions over plain structs: any thread, no allocation but the growth of `steps`, whose failure is the return value.

@@ -1,6 +1,6 @@
 """What a state of the lease model consists of: plain structs, compared and hashed byte by byte. No code.
 
-The model is written from the rules, not from the core. `docs/model.md` explains what it abstracts.
+The model is written from the rules, not from the core. `docs/internals/model.md` explains what it abstracts.
 
 No field holds an instant. A deadline is the time left on the clock of the member that waits for it, or 0 once it has
 passed. One step of true time advances each clock by SLOW or FAST, the extremes for a rate error of r = 1/8. A promise

@@ -1,5 +1,5 @@
 """The loop of the simulator and its Python edge. `tenure.sim.Simulation` is the public interface; see
-docs/simulator.md.
+docs/internals/simulator.md.
 
 One object owns one world; one thread at a time may use it. `run` holds no Python object and no GIL. The same seed, profile
 and guards give the same run, event by event, whether the monitor watches or not.

@@ -1,9 +1,9 @@
 """Checks a host's identity before it is added to a group.
 
 A host may already run a separate group with the same name. If it were added, it would conclude that it had founded its
-own group by mistake, and stop (docs/lease-safety.md, rule 9). So the host is dialled first, and names its group in the
-handshake or its first frame. A host that is not running or does not answer in time may still be added. It is expected
-to start with an empty directory.
+own group by mistake, and stop (docs/internals/lease-safety.md, rule 9). So the host is dialled first, and names its
+group in the handshake or its first frame. A host that is not running or does not answer in time may still be added. It
+is expected to start with an empty directory.
 """
 
 from __future__ import annotations

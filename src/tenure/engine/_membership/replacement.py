@@ -1,4 +1,4 @@
-"""Replaces a voter that lost its disk with a new member (docs/lease-safety.md, rule 10).
+"""Replaces a voter that lost its disk with a new member (docs/internals/lease-safety.md, rule 10).
 
 The leader does this in two steps. Each is recorded in the configuration, so the next leader can continue:
 
