@@ -22,17 +22,23 @@ from tenure._compat.paths import MOVED, RECORDED
 
 # A page of the manual names each of these, so every release promises it. All other modules are private.
 PUBLIC = {
+    "tenure.adapters",
     "tenure.adapters.dynamodb",
     "tenure.admin",
+    "tenure.cli",
     "tenure.config",
     "tenure.coordinator",
     "tenure.engine",
     "tenure.errors",
     "tenure.keeper",
     "tenure.machine",
-    "tenure.migration",
     "tenure.sim",
+    "tenure.sim.founding",
+    "tenure.sim.guards",
+    "tenure.sim.model",
+    "tenure.sim.text",
     "tenure.testing",
+    "tenure.testing.fixtures",
 }
 IMPORT_EACH = """
 import json, os, sys
