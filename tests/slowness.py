@@ -9,11 +9,14 @@ A wait for a condition that never comes is a hang. It stays an `assert`.
 
 from __future__ import annotations
 
+import os
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+INSTRUMENTED_SLOWDOWN = 5
 
 _missed: list[str] = []
 
@@ -29,7 +32,8 @@ def fast_enough(condition: object, otherwise: str) -> None:
 
 
 def took_less(took_s: float, limit_s: float) -> None:
-    """An upper bound on elapsed time, as `fast_enough`."""
+    """An upper bound on elapsed time, as `fast_enough`. An instrumented build gets more."""
+    limit_s *= INSTRUMENTED_SLOWDOWN if "TENURE_SANITIZED" in os.environ else 1
     fast_enough(took_s < limit_s, f"it took {took_s:.4g} s, and the limit is {limit_s:g} s")
 
 

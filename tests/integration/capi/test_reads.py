@@ -15,6 +15,7 @@ import pytest
 import redis
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers, until
+from tests.slowness import fast_enough
 
 import tenure
 from tenure._dev import file_faults
@@ -341,6 +342,7 @@ def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest,
         try:
             worker.do(f"import guest, concurrent.futures as f; {OPEN}; reader = guest.Reader(store)")
             worker.do(f"reading = f.ThreadPoolExecutor().submit(reader.read_counter, {size}, 1e6); None")
+            time.sleep(0.5)  # for some undisturbed reads
             for _ in range(100):
                 time.sleep(0.03)
                 worker.send_signal(signal.SIGSTOP)
@@ -355,7 +357,7 @@ def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest,
             worker.kill()
     assert exporter.revoked >= 3
     assert wrong == 0
-    assert answered > 0
+    fast_enough(answered > 0, "the reader never finished a copy between two stops")
 
 
 def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
