@@ -6,6 +6,7 @@ import json
 import pickle
 import pkgutil
 import pydoc
+import re
 import subprocess
 import sys
 import typing
@@ -79,7 +80,8 @@ def test_every_old_module_can_be_the_first_import():
 
 
 def test_every_promised_name_of_a_moved_module_can_be_imported():
-    promised = {tuple(name.rsplit(".", 1)) for name in offered()["python"]}
+    # A module's name is in lower case, and so is that of a function in it; a class begins with a capital.
+    promised = {re.match(r"([a-z_.]+)\.(\w+)", name).groups() for name in offered()["python"]}
     moved = {(module, name) for module, name in promised if module in MOVED}
     assert {module for module, _ in moved} == set(RECORDED) - {"tenure.coordinator.services"}
     for module, name in moved:

@@ -19,10 +19,10 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import click
-import tenure._redis.commands.every
-import tenure._redis.connections.session  # noqa: F401  their rows are in the table then
 from tests.ports import free_addresses
 
+import tenure._redis.commands.every
+import tenure._redis.connections.session  # noqa: F401  their rows are in the table then
 from tenure import errors
 from tenure._redis.table import commands
 from tenure.admin import ask_status

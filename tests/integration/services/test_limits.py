@@ -132,11 +132,11 @@ def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect):
     def fail(*arguments):
         raise MemoryError
 
-    store._run = fail
+    store._backend.send = fail
     assert store.limit("k", 5, per=HOUR)
     with pytest.raises(MemoryError):
         store.limit("k", 5, per=HOUR, timeout=10)
-    del store._run
+    del store._backend.send
     wait_until(lambda: store.get(COUNTER) == b"1", "the count arrives")
 
 
