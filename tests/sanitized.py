@@ -98,7 +98,10 @@ def environment(sanitizer: str, build: Path, reports: Path, libraries: Path | No
         "thread": {"TSAN_OPTIONS": f"exitcode={REPORTED} {log} suppressions={excused} die_after_fork=0"},
         "address": {
             # Python does not free its own memory at exit. A request for too much memory gets null, as elsewhere.
-            "ASAN_OPTIONS": f"detect_leaks=0 allocator_may_return_null=1 exitcode={REPORTED} {log}",
+            # Lua measures its depth by the addresses of local variables, so these must stay on the real stack.
+            "ASAN_OPTIONS": (
+                f"detect_leaks=0 allocator_may_return_null=1 detect_stack_use_after_return=0 exitcode={REPORTED} {log}"
+            ),
             "UBSAN_OPTIONS": f"print_stacktrace=1 exitcode={REPORTED}",
             "UBSAN_REPORTS": f"{reports / 'undefined'}",
             # also check Python's own allocations, where its allocator can be chosen

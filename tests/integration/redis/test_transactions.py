@@ -139,6 +139,7 @@ def test_a_refused_database_leaves_the_client_where_it_was(shared: Cluster) -> N
 def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Cluster) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
+            wire.call("GET", "fence")  # a follower that is behind would still deliver the first round's message
             wire.run("MULTI; SUBSCRIBE news; PSUBSCRIBE n*; PUBLISH other 0; PUBLISH news 1; EXEC")
             assert wire.reply() == [b"message", b"news", b"1"]
             assert wire.reply() == [b"pmessage", b"n*", b"news", b"1"]
