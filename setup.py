@@ -505,13 +505,14 @@ class BuildPy(build_py):
 
     def stubs_of_moved_modules(self) -> dict[Path, str]:
         """Type checkers do not run the finder that serves these paths."""
-        recorded = runpy.run_path(str(ROOT / "src" / "tenure" / "_compat" / "paths.py"))["RECORDED"]
-        stubs = {}
+        tables = runpy.run_path(str(ROOT / "src" / "tenure" / "_compat" / "paths.py"))
+        recorded, stubs = tables["RECORDED"], {}
         for module, successors in recorded.items():
             path = Path(self.build_lib, *module.split("."))
             is_package = any(other.startswith(f"{module}.") for other in recorded)
             names = [successors] if isinstance(successors, str) else successors
             text = "".join(f"from {name} import *\n" for name in names)
+            text += "".join(f"{old} = {new}\n" for old, new in tables["RENAMED"].get(module, {}).items())
             stubs[path / "__init__.pyi" if is_package else path.with_suffix(".pyi")] = text
         return stubs
 

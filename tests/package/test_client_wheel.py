@@ -24,6 +24,15 @@ with tenure.connect(sys.argv[1]) as store:
     print(mistyped)
 tenure.open("data")
 """
+EARLIER_PROGRAM = """
+import tenure
+from tenure.coordinator.remote import connect
+from tenure.coordinator.services.limits import Decision
+from tenure.coordinator.watching import Change, Place
+
+cursor: Place = Change(b"key", None, 1, 0).place
+print(connect is tenure.connect, cursor, Decision(True, 1, 0.0).allowed)
+"""
 
 
 def run(*command, cwd, **variables):
@@ -68,3 +77,13 @@ def test_a_type_checker_finds_its_types(installed):
     done = run(sys.executable, "-m", "mypy", "--python-executable", "venv/bin/python", "program.py", cwd=installed)
     assert 'expression has type "bytes", variable has type "str"' in done.stdout
     assert "Found 1 error" in done.stdout
+
+
+@pytest.mark.long
+def test_a_type_checker_and_python_find_the_old_import_paths(installed):
+    pytest.importorskip("mypy")
+    (installed / "earlier.py").write_text(EARLIER_PROGRAM)
+    done = run(sys.executable, "-m", "mypy", "--python-executable", "venv/bin/python", "earlier.py", cwd=installed)
+    assert done.returncode == 0, done.stdout
+    done = run("venv/bin/python", "earlier.py", cwd=installed)
+    assert done.stdout == "True (1, 0) True\n", done.stderr

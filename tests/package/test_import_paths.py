@@ -95,6 +95,7 @@ def test_an_old_path_leads_to_the_same_objects():
     with mock.patch("tenure.coordinator.keyvalue.BREATH", 7):
         assert pydoc.locate("tenure._api.keyvalue.BREATH") == 7
     assert tenure.coordinator.locks.Lock is tenure.Lock
+    assert tenure.coordinator.watching.Place == pydoc.locate("tenure._api.changes.Cursor")
     with pytest.raises(ModuleNotFoundError):
         pkgutil.resolve_name("tenure.coordinator.never:name")
 

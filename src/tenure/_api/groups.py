@@ -72,10 +72,12 @@ class Groups:
         for backend in self.backends:
             backend.check()
 
-    def of(self, key: Key) -> Groups:
-        """Return only the group that owns `key`."""
+    def of(self, key: Key, *, with_records: bool = False) -> Groups:
+        """Return only the group that owns `key`. `with_records`: it takes the records of services under any key."""
         owner = self.owner_of(key)
-        return Groups((owner,), lambda other: self.owner_of(other) is owner)
+        return Groups(
+            (owner,), lambda one: self.owner_of(one) is owner or (with_records and one.startswith(OWN_RECORDS))
+        )
 
     def only(self, call: str) -> Backend:
         """Return the backend for a call that needs one order of all changes, which several groups do not have."""
@@ -107,7 +109,7 @@ class Groups:
 
     def check_key(self, key: bytes) -> None:
         """Raise `SpansGroups` for a key of a group that is not here. Only its owner can say that it does not exist."""
-        if self._owns is not None and not self._owns(key) and not key.startswith(OWN_RECORDS):
+        if self._owns is not None and not self._owns(key):
             raise SpansGroups(
                 f"the key {key!r} belongs to another group; keys with the same {{tag}} belong to one", groups=2
             )

@@ -566,7 +566,7 @@ class AsyncKeyValue(AsyncServiceCalls):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> T:
         """As `KeyValue.run`; `function` may be a coroutine function."""
-        return await self.transactions.run_async(function, timeout)
+        return await self.transactions.run_for_asyncio(function, timeout)
 
     async def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncIterator[Change]:
         """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""

@@ -169,6 +169,11 @@ class RoutedTransaction(Transaction):
             self._groups, self._states = self._all.of(key), None
         return super()._open()
 
+    def close(self) -> None:
+        """See `Snapshot.close`."""
+        self._states = None
+        super().close()
+
     def _end(self, kind: object) -> WriteBuffer | None:
         self._states = None
         return super()._end(kind)
@@ -234,7 +239,7 @@ class Transactions:
             raise Timeout(NEVER_ITS_TURN) from conflict
         return turn
 
-    async def run_async(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
+    async def run_for_asyncio(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
         """The same; `function` may be a coroutine function."""
 
         async def attempt(left_s: float | None) -> T:

@@ -7,7 +7,7 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec
 from typing import TYPE_CHECKING
 
-from tenure._compat.paths import MOVED
+from tenure._compat.paths import MOVED, RENAMED
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -29,7 +29,7 @@ class MovedModules:
         """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Replace the module by its one successor, so that `mock.patch` reaches it. Or fill it from several."""
+        """Replace the module by its one successor, so that `mock.patch` reaches it. Or fill it from a tuple."""
         successors = MOVED[module.__name__]
         if isinstance(successors, str):
             sys.modules[module.__name__] = import_module(successors)
@@ -38,7 +38,8 @@ class MovedModules:
         for successor in map(import_module, reversed(successors)):
             vars(module).update((name, one) for name, one in vars(successor).items() if not name.startswith("__"))
             exported += successor.__all__
-        vars(module)["__all__"] = exported
+        renamed = RENAMED.get(module.__name__, {})
+        vars(module).update({old: vars(module)[new] for old, new in renamed.items()}, __all__=[*exported, *renamed])
 
 
 def moved_module(package: str, name: str) -> ModuleType:

@@ -1,6 +1,7 @@
 """Where the modules of earlier releases are now. `setup.py` reads this file too, so it imports nothing.
 
-A module that was split has several successors. A former package has a tuple as well, and may have none.
+One successor stands in for the old module. With a tuple, the old module is filled with the names of its successors: it
+was split, was a package, or has names in `RENAMED`.
 """
 
 # The recordings in `tests/surface` have names of these. A wheel gets a stub for each, so that type checkers find it.
@@ -22,12 +23,12 @@ RECORDED: dict[str, str | tuple[str, ...]] = {
     "tenure.coordinator.snapshots": "tenure._api.snapshots",
     "tenure.coordinator.store": ("tenure.store", "tenure._open", "tenure.engine._opening"),
     "tenure.coordinator.transactions": "tenure._api.transactions",
-    "tenure.coordinator.watching": "tenure._api.changes",
+    "tenure.coordinator.watching": ("tenure._api.changes",),
 }
 
 MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.coordinator.adapter_store": "tenure.adapters.space",
-    "tenure.coordinator.alarm": "tenure._api.watchers",
+    "tenure.coordinator.alarm": ("tenure._api.watchers",),
     "tenure.coordinator.arguments": "tenure.engine._arguments",
     "tenure.coordinator.backend": "tenure._api.backend",
     "tenure.coordinator.clock": "tenure._process.clock",
@@ -37,7 +38,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.coordinator.dispatcher": "tenure.coordinator._backend",
     "tenure.coordinator.encoding": "tenure._api.codec",
     "tenure.coordinator.forks": "tenure._process.forks",
-    "tenure.coordinator.instant": "tenure._api.views",
+    "tenure.coordinator.instant": ("tenure._api.views",),
     "tenure.coordinator.json_values": "tenure._api.json_values",
     "tenure.coordinator.member_backend": "tenure.coordinator._backend",
     "tenure.coordinator.services.background": "tenure._api.services.background",
@@ -93,4 +94,17 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.roster": "tenure.engine._directory.members_file",
     "tenure.engine.submissions": "tenure.engine._runtime.submissions",
     "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
+}
+
+# The names that an old module exported, and what its successor calls them.
+RENAMED: dict[str, dict[str, str]] = {
+    "tenure.coordinator.alarm": {"Alarm": "Watchers"},
+    "tenure.coordinator.instant": {"Draft": "WriteBuffer", "Instant": "ReadView"},
+    "tenure.coordinator.watching": {"Place": "Cursor"},
+    "tenure.engine.addresses": {
+        "dialled": "parse_dial_address",
+        "listening": "resolve_listen_address",
+        "written": "format_address",
+    },
+    "tenure.engine.greenlets": {"suited": "gevent_aware"},
 }

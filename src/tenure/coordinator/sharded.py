@@ -131,7 +131,7 @@ class ShardedKeyValue(KeyValue):
         """Return the store of the group that owns `key`. Its calls raise `SpansGroups` for a key of another group."""
         group = self._coordinator.group_of(key)
         if group not in self._stores:
-            self._stores.setdefault(group, OneGroup(self._groups.of(key), group.kv))
+            self._stores.setdefault(group, OneGroup(self._groups.of(key, with_records=True), group.kv))
         return self._stores[group]
 
     def run(

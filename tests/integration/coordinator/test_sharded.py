@@ -152,6 +152,7 @@ def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -
         lambda txn: txn.set(foreign, b"1"),
         lambda txn: txn.get(foreign),
         lambda txn: list(txn.items(f"{{{foreign}}}")),
+        lambda txn: txn.set(f"tenure:{{{foreign}}}", b"1"),
         lambda txn: list(txn.items()),  # one group's keys would pass for all
     ]
     for use in uses:
@@ -172,6 +173,10 @@ def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -
         _ = unused.version
     with pytest.raises(Closed):
         unused.get("home")
+    with store.transaction() as closed:
+        closed.close()
+        with pytest.raises(Closed):
+            closed["home"] = b"2"
 
 
 def test_locks_roles_and_limits_are_those_of_the_owning_group(sharded, foreign) -> None:
