@@ -72,6 +72,9 @@ def test_more_members_than_a_group_can_have_are_refused_by_name(tmp_path):
         NativeEngine(Dictionary(), directory=tmp_path / "1", cluster_id=CLUSTER_ID, member_id=1, members=members)
 
 
+OPENING = ("__init__", "_open", "_assemble", "_start")
+
+
 class CtrlC:
     """Raises KeyboardInterrupt at one line of the opening of an engine; `came` says whether there is such a line."""
 
@@ -79,7 +82,7 @@ class CtrlC:
         self.left, self.came = at, False
 
     def look(self, frame, event, _):
-        if frame.f_code.co_filename != native.__file__ or frame.f_code.co_name not in ("__init__", "_set_up"):
+        if frame.f_code.co_filename != native.__file__ or frame.f_code.co_name not in OPENING:
             return None
         line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
         # between the end of a `with` block and its exit the interpreter checks for no signal

@@ -203,12 +203,15 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
 
 @pytest.mark.long
 def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Path, network: Network) -> None:
-    with cluster(tmp_path, 3, network=network, snapshot_every=8, segment_bytes=2 << 20, snapshot_hold_bytes=1) as made:
+    short_log = {"snapshot_every": 8, "segment_bytes": 2 << 20, "snapshot_hold_bytes": 1}
+    # With more in flight, the held link would keep the write and deliver it as an entry.
+    with cluster(tmp_path, 3, network=network, max_inflight_bytes=1 << 20, **short_log) as made:
         leader, behind = made.leader(), made.follower()
         with Wire(behind.port, timeout_s=50) as reader, Wire(leader.port) as writer:
             reader.run("HELLO 3; CLIENT TRACKING ON; GET cached")
             network.hold(*made.links_of(behind))
             for number in range(200):
                 writer.call("SET", "cached" if number == 100 else "filler", bytes(1 << 19))
+            wait_until(lambda: leader.core.gauges()["first_index"] > 20)
             network.let_go()
             assert told(reader) is None
