@@ -114,7 +114,8 @@ commands = st.one_of(
     listed("PING", values),
     command("SELECT", st.just(b"0")),
     command("SETRANGEX", keys),
-    st.lists(values, min_size=1, max_size=5),
+    # An unknown command. Hypothesis also draws the constants of our sources, among them real ones such as TIME.
+    st.lists(values, min_size=1, max_size=5).filter(lambda request: not request[0].replace(b".", b"").isalpha()),
     st.tuples(
         st.sampled_from([b"get", b"set", b"incr", b"mget", b"append", b"ttl", b"strlen"]), st.lists(values, max_size=4)
     ).map(lambda t: [t[0], *t[1]]),

@@ -37,6 +37,7 @@ CONVERSATIONS = [
     parse(
         "MULTI; CONFIG SET notify-keyspace-events ''; CONFIG SET timeout 0; CONFIG SET notify-keyspace-events ?; EXEC"
     ),
+    parse("EXEC 0; WATCH a; MULTI; SET b 1; EXEC 0; GET b; SET a 1; MULTI; GET a; EXEC"),
     parse("SADD s a; SADD t a; WATCH t; SMOVE s t a; SADD t a; SREM t b; COPY t u; PERSIST t; MULTI; EXEC"),
 ]
 

@@ -23,7 +23,9 @@ from tenure._redis.connections.statistics cimport (
     COUNT_CALLS, COUNT_FAILED, COUNT_REJECTED, count_command, count_error, count_up,
 )
 from tenure._redis.connections.tracking cimport choose_caching, may_cache, track_leader_read, track_read
-from tenure._redis.connections.transactions cimport break_transaction, collect, is_collecting, transact, write_marked
+from tenure._redis.connections.transactions cimport (
+    break_transaction, collect, discard_transaction, is_collecting, transact, write_marked,
+)
 from tenure._redis.connections.types cimport (
     HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CLIENT, SESSION_DISCARD,
     SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_QUIT, SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH,
@@ -136,6 +138,9 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
         command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT))
     if c.blocked or c.transaction.finishing != NULL or ((wrong or not may) and c.ops):
         return REQUEST_WAITS
+    if wrong and command != NULL and command.session == SESSION_EXEC:
+        discard_transaction(c)
+        return reject(s, c, b"EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command")
     if wrong and check_request(arguments, count, &c.output) == NULL:
         break_transaction(c)
         if command == NULL:

@@ -15,6 +15,8 @@ cdef bint is_collecting(const Client* c, const Command* command) noexcept nogil
 cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # A command was refused, so EXEC will fail.
 cdef void break_transaction(Client* c) noexcept nogil
+# As DISCARD, without a reply. The client has no command under way.
+cdef void discard_transaction(Client* c) noexcept nogil
 # Runs one of these five commands. False without memory. `waits`: it has to wait for earlier commands.
 cdef bint transact(
     ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count, bint* waits) noexcept nogil

@@ -243,6 +243,11 @@ cdef bint write_marked(ClientSide* s, Client* c, const Command* command, const K
     return enough
 
 
+cdef void discard_transaction(Client* c) noexcept nogil:
+    forget_parts(&c.transaction)
+    forget_watched(&c.transaction)
+
+
 cdef bint execute_transaction(ClientSide* s, Client* c, const Command* command) noexcept nogil:
     cdef Transaction* t = &c.transaction
     cdef bint enough
