@@ -165,7 +165,7 @@ def test_the_state_hash_is_the_one_that_the_release_had(later: Sample, name: str
         import pathlib, tests.faults.test_recorded_samples as samples
         sample = samples.Sample("5222c42", pathlib.Path({str(tmp_path / "again")!r}))
         with samples.Store(sample.open({name!r}, samples.KeyValueMachine())) as store:
-            len(store)  # a read waits until the log is applied
+            store.get("any")  # unlike `len` and `state_hash`, it waits until the log is applied
             print(store.state_hash)
     """
     printed = subprocess.check_output(
