@@ -12,8 +12,9 @@ import ipaddress
 import math
 import os
 import warnings
+from datetime import timedelta
 from fractions import Fraction
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from tenure.errors import InvalidArgument
 
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_address"]
+
+Duration: TypeAlias = "float | timedelta"  # of a call; a number is in seconds
 
 NS = 1_000_000_000
 MAX_PROMISE_NS = 10 * NS  # the longest promise that a member makes, whatever its leader asks for
@@ -62,6 +65,14 @@ def check_seconds(field: str, given: Any) -> None:
         pass
     remedy = ": call its .total_seconds()" if hasattr(given, "total_seconds") else ""
     raise refuse(field, f"{given!r} is not a number of seconds{remedy}")
+
+
+def as_seconds(field: str, given: Duration) -> float:
+    """Return a duration in seconds."""
+    if isinstance(given, timedelta):
+        return given.total_seconds()
+    check_seconds(field, given)
+    return given
 
 
 def check_listen_address(

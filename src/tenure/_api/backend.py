@@ -11,11 +11,13 @@ import asyncio
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Protocol
 
+from tenure._api.changes import page_of, range_around
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
+    from tenure._api.changes import ChangePage, Place
     from tenure._api.watchers import Watchers
     from tenure._store.reading import View
 
@@ -24,6 +26,7 @@ __all__ = ["ANY_FATE", "DIAGNOSIS_KEPT_S", "DIAGNOSIS_S", "Backend", "BackendSou
 ANY_FATE = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
 DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
+POLL_S = 0.025  # between two questions for changes, where the leader cannot wait for them
 
 
 class Backend(ABC):
@@ -48,6 +51,10 @@ class Backend(ABC):
     async def close_async(self) -> None:
         """Like `close`, without blocking the event loop."""
         await asyncio.to_thread(self.close)
+
+    def attach(self) -> None:
+        """Make it usable in this process, or raise `Closed`. The background thread must not be the first user."""
+        self.check()
 
     def check_async(self) -> None:
         """Raise `InvalidArgument` if the calls for asyncio are not available."""
@@ -74,6 +81,23 @@ class Backend(ABC):
     @abstractmethod
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `query`."""
+
+    async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
+        """Ask the leader for the next changes of keys with these prefixes. The page may have other keys, too.
+
+        If there are none, it waits for the first, for at most `wait_s` seconds. It may return an empty page earlier.
+        Only the background thread calls this, and often cancels it.
+
+        Raises:
+            Compacted: the changes after this place are no longer kept.
+            Timeout: no leader has answered.
+        """
+        first, end = range_around(prefixes)
+        command = [b"TENURE.CHANGES", b"%d" % after[0], b"%d" % after[1], first, end or b""]
+        page = page_of(await self.query_async(command, None))
+        if not page.changes and not page.more:
+            await asyncio.sleep(min(wait_s, POLL_S))
+        return page
 
     # ----------------------------------------------------------------------------------------------------- the replica
 

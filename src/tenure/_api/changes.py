@@ -6,14 +6,18 @@ after a restart. A position beyond the store's version comes from other data, as
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._api.json_values import from_json
 from tenure._compat.pickles import pickled_as_part_of
 
-__all__ = ["Change", "Cursor"]
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+__all__ = ["Change", "ChangePage", "Cursor", "Place", "page_of", "range_around"]
 
 Cursor: TypeAlias = "int | tuple[int, int]"
+Place: TypeAlias = "tuple[int, int]"  # a version, and how many of its changes are behind
 
 
 @pickled_as_part_of("tenure.coordinator")
@@ -41,3 +45,29 @@ class Change(NamedTuple):
     def place(self) -> tuple[int, int]:
         """The cursor for resuming after this change: `watch(after=change.place)`."""
         return self.version, self.number
+
+
+class ChangePage(NamedTuple):
+    """The next changes after a place.
+
+    Attributes:
+        changes: in order.
+        place: where to continue. It also advances over changes that were not asked for.
+        more: whether later changes may be there already.
+    """
+
+    changes: list[Change]
+    place: Place
+    more: bool
+
+
+def page_of(reply: list[Any]) -> ChangePage:
+    """Interpret the reply to `TENURE.CHANGES`."""
+    *found, version, number, more = reply
+    return ChangePage(list(map(Change, found[2::4], found[3::4], found[0::4], found[1::4])), (version, number), more != 0)
+
+
+def range_around(prefixes: Collection[bytes]) -> tuple[bytes, bytes | None]:
+    """Return the smallest range of keys that has all keys with these prefixes. Its end is exclusive, or None."""
+    ends = [whole[:-1] + bytes([whole[-1] + 1]) for prefix in prefixes if (whole := prefix.rstrip(b"\xff"))]
+    return min(prefixes), max(ends) if len(ends) == len(prefixes) else None

@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._api.codec import ReplyError, decode, encode, transaction
 from tenure._process.clock import now_s
-from tenure.config import check_seconds
+from tenure.config import as_seconds
 from tenure.errors import Compacted, Conflict, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, TooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
+
+    from tenure.config import Duration
 
 Key: TypeAlias = "bytes | str"
 Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
@@ -231,12 +233,9 @@ def max_age_s(max_age: object) -> float:
     return float(max_age)
 
 
-def deadline_of(timeout: float | None) -> float | None:
+def deadline_of(timeout: Duration | None) -> float | None:
     """The instant at which a time limit ends."""
-    if timeout is None:
-        return None
-    check_seconds("timeout", timeout)
-    return now_s() + timeout
+    return None if timeout is None else now_s() + as_seconds("timeout", timeout)
 
 
 def left_of(deadline: float | None) -> float | None:
@@ -244,9 +243,9 @@ def left_of(deadline: float | None) -> float | None:
     return None if deadline is None else deadline - now_s()
 
 
-def duration_ms(field: str, given: float) -> int:
-    """A positive number of seconds, in milliseconds."""
-    check_seconds(field, given)
+def duration_ms(field: str, given: Duration) -> int:
+    """A positive duration, in milliseconds."""
+    given = as_seconds(field, given)
     if not 0 < given * 1000 < INT64_MAX // 2:
         raise InvalidArgument(f"{field}: expected more than 0 seconds and less than 2**62 ms, not {given}", field=field)
     return math.ceil(given * 1000)

@@ -170,7 +170,10 @@ class PerProcess(Generic[T]):
             with process.making:
                 made = self._made
                 if made is None or not made[0][0]:
-                    self._made = made = (process.here, self._make())
+                    fresh = (process.here, self._make())
+                    made = self._made  # a signal handler may have made one meanwhile, and used it
+                    if made is None or not made[0][0]:
+                        self._made = made = fresh
         return made[1]
 
 

@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 import threading
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["call_blocking", "gevent_monkey", "starter"]
+__all__ = ["gevent_monkey", "note_hub", "start_like_the_host", "starter", "unpatched"]
+
+hubs: dict[None, Any] = {}  # the one that runs the application's greenlets
 
 
 def gevent_monkey() -> Any:
     """Return `gevent.monkey` if it has patched this process, else None."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey if monkey is not None and monkey.is_anything_patched() else None
+
+
+def unpatched(module: str, name: str) -> Any:
+    """Return the standard library's own object, whether gevent has replaced it or not."""
+    monkey = gevent_monkey()
+    return getattr(import_module(module), name) if monkey is None else monkey.get_original(module, name)
 
 
 def call_blocking(function: Callable[..., object], *arguments: object) -> None:
@@ -36,3 +46,35 @@ def starter() -> Callable[[str, Callable[[], None]], None]:
 
     loop = get_hub().loop
     return lambda _, body: loop.run_callback_threadsafe(spawn, body)
+
+
+def note_hub() -> None:
+    """Remember the caller's hub for `start_like_the_host`."""
+    if gevent_monkey() is not None:
+        hubs[None] = sys.modules["gevent"].get_hub()
+
+
+def start_like_the_host(name: str, body: Callable[[], object]) -> None:
+    """Start a daemon thread for the application's code, from any OS thread.
+
+    Under gevent it is a greenlet of the application's hub, since the application's connections belong to that hub.
+
+    Raises:
+        RuntimeError: no thread can be started.
+    """
+    monkey = gevent_monkey()
+    if monkey is None or not monkey.is_module_patched("threading"):
+        threading.Thread(target=body, name=name, daemon=True).start()
+    elif (hub := application_hub()) is None:
+        unpatched("_thread", "start_new_thread")(body, ())
+    else:
+        hub.loop.run_callback_threadsafe(sys.modules["gevent"].spawn, body)
+
+
+def application_hub() -> Any:
+    """gevent tells only a thread's own hub. A worker that was patched after the fork may never have called tenure."""
+    if (hub := hubs.get(None)) is None or hub.loop is None:
+        kind = sys.modules["gevent.hub"].Hub
+        found = (one for one in gc.get_referrers(kind) if type(one) is kind and one.main_hub and one.loop is not None)
+        hubs[None] = hub = next(found, None)
+    return hub

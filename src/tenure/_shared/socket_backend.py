@@ -89,6 +89,10 @@ class SocketBackend(Backend):
             self._link.tend()
         return self._link
 
+    def attach(self) -> None:
+        """See `Backend`. Under gevent, the link's thread becomes a greenlet of the caller's hub."""
+        self.link()
+
     def attachment(self, timeout_s: float | None) -> Attachment:
         """Return the current attachment; during a takeover, wait for the next one."""
         attempts = Attempts(self, Call.READ, timeout_s)

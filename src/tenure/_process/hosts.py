@@ -1,0 +1,89 @@
+"""What tenure must know about the servers that it runs in: which process is their main one, and which will work."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import traceback
+from typing import TYPE_CHECKING
+
+from tenure._process.forks import in_uwsgi_workers, is_uwsgi_master
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from types import FrameType
+
+__all__ = ["has_threads", "in_workers", "is_main_process", "loading_module", "may_keep_threads", "stack_of", "still_runs"]
+
+ARBITER = "gunicorn.arbiter"
+
+for_workers: list[Callable[[], object]] = []
+
+
+def has_threads() -> bool:
+    """Whether threads run between two requests. Before 2.0.27, uWSGI keeps the GIL unless it has `--enable-threads`."""
+    return bool(getattr(sys.modules.get("uwsgi"), "has_threads", True))
+
+
+def may_keep_threads() -> bool:
+    """Whether a thread of ours may outlast the call that has started it."""
+    return "uwsgi" not in sys.modules or (has_threads() and not is_uwsgi_master())
+
+
+def is_main_process() -> bool:
+    """Whether this is the main process of gunicorn or uWSGI. It reaps every child, so no job must run in it."""
+    if is_uwsgi_master():
+        return True
+    if ARBITER not in sys.modules:
+        return False
+    frames = sys._current_frames()
+    top = frames.get(threading.main_thread().ident or 0)
+    calls = {frame.f_code.co_name for frame in stack_of(top) if frame.f_globals.get("__name__") == ARBITER}
+    return bool(calls) and "spawn_worker" not in calls
+
+
+def in_workers(start: Callable[[], object]) -> None:
+    """Have each worker that gunicorn or uWSGI forks from this process call `start` when it begins. It must not wait."""
+    if is_uwsgi_master():
+        in_uwsgi_workers(start)
+    else:
+        for_workers.append(start)
+
+
+def after_fork() -> None:
+    caller = sys._getframe().f_back
+    if caller is not None and caller.f_code.co_name == "spawn_worker" and caller.f_globals.get("__name__") == ARBITER:
+        for start in for_workers.copy():
+            start()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=after_fork)
+
+
+def stack_of(top: FrameType | None) -> list[FrameType]:
+    """Return a frame and its callers."""
+    return [] if top is None else [frame for frame, _ in traceback.walk_stack(top)]
+
+
+def loading_module() -> FrameType | None:
+    """Return the outermost frame of a module that the caller's thread is importing, other than `__main__`.
+
+    `__spec__._initializing` would not do: uWSGI and mod_wsgi load the application without it.
+    """
+    for frame in reversed(stack_of(sys._getframe())):
+        name = frame.f_globals.get("__name__", "")
+        is_module = frame.f_code.co_name == "<module>" and name not in {"__main__", "__mp_main__"}
+        if is_module and getattr(sys.modules.get(name), "__dict__", None) is frame.f_globals:
+            return frame
+    return None
+
+
+def still_runs(frame: FrameType) -> bool:
+    """Whether the frame of a module has not ended, in whichever thread or greenlet."""
+    try:
+        frame.clear()  # the names of a module are not part of its frame
+    except RuntimeError:
+        return True
+    return False

@@ -1,0 +1,141 @@
+"""`Bell`: threads, greenlets and tasks wait for a condition that another thread makes true.
+
+`threading.Event` and its kin guard their state by a lock. A signal handler that raises at the wrong instruction leaves
+that lock held, and all other users hang. Here each wait has a lock of its own, and all shared state changes in single
+operations. So callers may be interrupted anywhere, and signal handlers and finalisers may ring.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+import threading
+from typing import TYPE_CHECKING
+
+from tenure._process.clock import now_s
+from tenure._process.greenlets import gevent_monkey, unpatched
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["Bell", "Flag", "new_lock", "thread_id"]
+
+# The operating system's timeouts ignore a suspend, and a signal need not interrupt the main thread's wait.
+STEP_S = 0.5
+LONG_STEP_S = 60.0  # gevent takes a wait without any timeout for a deadlock
+
+new_lock: Callable[[], threading.Lock] = unpatched("_thread", "allocate_lock")
+thread_id: Callable[[], int] = unpatched("_thread", "get_ident")  # of the OS thread, also under gevent
+
+
+class Bell:
+    """Wakes all that wait, so that they check their conditions again. Any thread."""
+
+    __slots__ = ("_wakers",)
+
+    def __init__(self) -> None:
+        self._wakers: set[Callable[[], object]] = set()
+
+    def ring(self) -> None:
+        """Call this after changing what a condition looks at."""
+        for wake in self._wakers.copy():
+            try:
+                wake()
+            except RuntimeError:  # it was woken already, or its event loop is closed
+                self._wakers.discard(wake)
+
+    def wait_for(self, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
+        """Block until `condition()` is true. Returns False after `limit_s` seconds."""
+        deadline = now_s() + limit_s
+        while not condition():
+            if (left_s := deadline - now_s()) <= 0:
+                return False
+            wake, sleep, step_s = sleeper()
+            try:
+                self._wakers.add(wake)
+                if not condition():
+                    sleep(min(left_s, step_s if left_s == math.inf else STEP_S))
+            finally:
+                self._wakers.discard(wake)
+        return True
+
+    async def wait_for_async(self, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
+        """`wait_for` in any event loop."""
+        deadline = now_s() + limit_s
+        while not condition():
+            if (left_s := deadline - now_s()) <= 0:
+                return False
+            alarm = Alarm(asyncio.get_running_loop(), left_s)
+            try:
+                self._wakers.add(alarm)
+                if not condition():
+                    await alarm.rung
+            finally:
+                self._wakers.discard(alarm)
+                alarm.cancel()
+        return True
+
+
+def sleeper() -> tuple[Callable[[], object], Callable[[float], object], float]:
+    """Return a function that wakes the caller, one that sleeps until then, and how long a sleep may be."""
+    if gevent_monkey() is None:
+        lock = new_lock()
+        lock.acquire()
+        step_s = STEP_S if thread_id() == threading.main_thread().ident else LONG_STEP_S
+        return lock.release, lambda limit_s: lock.acquire(timeout=limit_s), step_s
+    from gevent.event import Event
+
+    event, loop = Event(), sys.modules["gevent"].get_hub().loop
+    return lambda: loop.run_callback_threadsafe(event.set), event.wait, LONG_STEP_S
+
+
+class Alarm:
+    """One sleep of a task. Calling it ends the sleep, from any thread."""
+
+    __slots__ = ("_loop", "_timer", "rung")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, limit_s: float) -> None:
+        self._loop = loop
+        self.rung: asyncio.Future[None] = loop.create_future()
+        self._timer = None if limit_s == math.inf else loop.call_later(min(limit_s, STEP_S), self._end)
+
+    def __call__(self) -> None:
+        self._loop.call_soon_threadsafe(self._end)
+
+    def _end(self) -> None:
+        if not self.rung.done():
+            self.rung.set_result(None)
+
+    def cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+
+class Flag(threading.Event):
+    """A `threading.Event` for users, which works between OS threads and greenlets, and whose calls take no lock."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._is_set = False
+        self._bell = Bell()
+
+    def is_set(self) -> bool:
+        """See `threading.Event`."""
+        return self._is_set
+
+    def set(self) -> None:
+        """See `threading.Event`."""
+        self._is_set = True
+        self._bell.ring()
+
+    def clear(self) -> None:
+        """See `threading.Event`."""
+        self._is_set = False
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """See `threading.Event`."""
+        return self._bell.wait_for(self.is_set, math.inf if timeout is None else timeout)
+
+    def __repr__(self) -> str:
+        return f"<Event: {'set' if self.is_set() else 'unset'}>"
