@@ -19,12 +19,15 @@ from tenure.errors import TenureError
 
 if TYPE_CHECKING:
     from tenure._api.changes import Change
+    from tenure._api.holders import LockOwner
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
     from tenure._api.locks import AsyncLock, Lock
     from tenure._api.services.limits import Decision
     from tenure._api.services.schedules import LastRun, Run, Schedule
+    from tenure._api.services.settings import Feed, feed_of
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
+    from tenure._api.watching import AsyncWatch, Watch
     from tenure._open import open  # noqa: A004 - as in shelve, dbm and gzip
     from tenure._remote.store import connect
     from tenure.config import Config
@@ -33,39 +36,49 @@ if TYPE_CHECKING:
 __all__ = [
     "AsyncKeyValue",
     "AsyncLock",
+    "AsyncWatch",
     "Change",
     "Config",
     "Decision",
+    "Feed",
     "KeyValue",
     "LastRun",
     "Lock",
+    "LockOwner",
     "Run",
     "Schedule",
     "Snapshot",
     "Store",
     "TenureError",
     "Transaction",
+    "Watch",
     "__version__",
     "connect",
     "errors",
+    "feed_of",
     "open",
 ]
 
 _MODULE_OF = {
     "AsyncKeyValue": "tenure._api.keyvalue",
     "AsyncLock": "tenure._api.locks",
+    "AsyncWatch": "tenure._api.watching",
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
     "Decision": "tenure._api.services.limits",
+    "Feed": "tenure._api.services.settings",
     "KeyValue": "tenure._api.keyvalue",
     "LastRun": "tenure._api.services.schedules",
     "Lock": "tenure._api.locks",
+    "LockOwner": "tenure._api.holders",
     "Run": "tenure._api.services.schedules",
     "Schedule": "tenure._api.services.schedules",
     "Snapshot": "tenure._api.snapshots",
     "Store": "tenure.store",
     "Transaction": "tenure._api.transactions",
+    "Watch": "tenure._api.watching",
     "connect": "tenure._remote.store",
+    "feed_of": "tenure._api.services.settings",
     "open": "tenure._open",
 }
 

@@ -302,6 +302,13 @@ class Timeout(Refused, TimeoutError):
     retryable = True
 
 
+class LockHeld(Timeout):
+    """Another client still had the lock when the time to wait for it was over. An outage raises a plain `Timeout`.
+
+    Try again later, or wait longer. `lock.owner()` tells who has it.
+    """
+
+
 class OutcomeUnknown(TenureError):
     """The call was submitted, but no answer came. It may take effect now, later or never.
 

@@ -64,7 +64,7 @@ class Store(KeyValue):
         return os.getpid()
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """End the store's limits and schedules, and then its member or its connections. It may be called repeatedly.
+        """End the store's schedules, limits and locks, and then its member or its connections. It may be repeated.
 
         The member of a shared store ends only in the process that holds it, and another process takes over.
 

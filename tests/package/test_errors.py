@@ -69,7 +69,7 @@ def sample(kind):
 
 def test_the_table_of_codes_is_the_published_one():
     assert {kind.code: kind.retryable for kind in ALL} == STABLE
-    assert len(ALL) == len(STABLE), "two classes share a code"
+    assert len(ALL) == len(STABLE) + 1, "only `LockHeld` shares a code: programs know a held lock as a timeout"
 
 
 @pytest.mark.parametrize("kind", ALL, ids=lambda kind: kind.__name__)

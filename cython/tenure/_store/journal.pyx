@@ -1,11 +1,13 @@
 """Implements the journal's ring: one writer appends applied entries, and readers copy them without locks."""
 
+from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 from libcpp.atomic cimport (
     memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
 )
 
 from tenure._core.wakeup cimport wakeup_notify
+from tenure._store.journal_summary cimport SUMMARY_BYTES, summarise
 
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
@@ -58,11 +60,21 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
     journal_announce(j, version)
 
 
+cdef void add_summary(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    cdef char* summary = <char*>malloc(SUMMARY_BYTES)
+    size = 0 if summary == NULL else summarise(entry, size, summary)
+    if size:
+        journal_add(j, before, behind, summary, size)
+    else:
+        journal_restart(j, behind)
+    free(summary)
+
+
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
     cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
     cdef uint64_t end = at + words_of(size), i, word
     if words_of(size) > JOURNAL_WORDS // 2:
-        journal_restart(j, behind)
+        add_summary(j, before, behind, entry, size)
         return
     if end - oldest > JOURNAL_WORDS:
         while end - oldest > JOURNAL_WORDS:

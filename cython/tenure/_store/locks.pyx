@@ -18,6 +18,7 @@ from tenure._store.versions cimport Savepoint
 
 cdef enum:
     MAX_NAME = 1024
+    MAX_NOTE = 1024
     LONGEST_MS = 0x10000000000000
     ANSWER_KEY_BYTES = 12
 
@@ -62,15 +63,21 @@ cdef bint was_withdrawn(Store* s, uint64_t ticket) noexcept nogil:
     return waited != NULL and waited.until_ms == WITHDRAWN
 
 
-cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, uint64_t* token) noexcept nogil:
+cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uint64_t* token) noexcept nogil:
+    cdef char stored[24 + MAX_NOTE]
     cdef char name[ANSWER_KEY_BYTES]
     cdef Held held
     cdef Key value
     blocked_touch(&s.head.blocked, OWN_DATABASE, answer_key(holder, name))
     held.holder = holder
     held.token = token[0] = s.versions.head.version + (not s.head.begun)       # the version of this atomic write
-    value.bytes = <const char*>&held
+    memcpy(stored, &held, sizeof(held))
+    value.bytes = stored
     value.size = sizeof(held)
+    if note.size:
+        memcpy(stored + 16, &s.head.now_ms, 8)
+        memcpy(stored + 24, note.bytes, note.size)
+        value.size = 24 + note.size
     return put_string(&s.head, OWN_DATABASE, key, end_ms, value)
 
 
@@ -100,7 +107,7 @@ cdef int evaluate_lock(
     cdef const Item* item
     cdef Held held
     cdef Reader r
-    cdef Key key
+    cdef Key key, note = Key(NULL, 0)
     cdef int code = EVALUATION_DONE
     cdef bint room, padded, is_withdrawal, is_repetition
     cdef Savepoint before
@@ -112,6 +119,9 @@ cdef int evaluate_lock(
     holder = take_number(&r)
     ttl_ms = take_number(&r)
     patience_ms = take_number(&r)
+    if not r.bad and r.at != r.end:
+        note = take_bytes(&r)
+        r.bad = take_number(&r) != 0 or r.bad or note.size > MAX_NOTE
     if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
@@ -137,7 +147,7 @@ cdef int evaluate_lock(
     if kind == LOCK_TAKE and was_withdrawn(s, ticket):
         pass
     elif item == NULL and kind == LOCK_TAKE:
-        room = room and take(s, key, holder, end_ms, &token)
+        room = room and take(s, key, holder, end_ms, note, &token)
     elif item != NULL and held.holder == holder:
         token = held.token
         room = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
@@ -165,14 +175,15 @@ GIVE_BACK = LOCK_GIVE_BACK
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 
-def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t patience_ms=0) -> bytes:
-    """A request. ValueError: the name is too long."""
-    cdef char head[MAX_NAME + 6 * NUMBER_BYTES]
+def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t patience_ms=0,
+           bytes note not None=b"") -> bytes:
+    """A request. ValueError: the name or the note is too long."""
+    cdef char head[MAX_NAME + MAX_NOTE + 8 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key key
     key_of(name, &key)
-    if key.size > MAX_NAME:
-        raise ValueError(f"a lock's name has at most {MAX_NAME} bytes")
+    if key.size > MAX_NAME or len(note) > MAX_NOTE:
+        raise ValueError(f"a lock's name has at most {MAX_NAME} bytes, and its note {MAX_NOTE}")
     memset(&out, 0, sizeof(out))
     out.data = head
     put_number(&out, LANGUAGE_LOCK)
@@ -181,6 +192,10 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
     put_number(&out, holder)
     put_number(&out, ttl_ms)
     put_number(&out, patience_ms)
+    if note:
+        key_of(note, &key)
+        put_bytes(&out, key)
+        put_number(&out, 0)
     return out.data[:out.size]
 
 

@@ -22,6 +22,7 @@ from tenure._store.codec cimport Reader
 from tenure._store.journal cimport (
     JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, journal_read, journal_skip,
 )
+from tenure._store.journal_summary cimport SUMMARY, summary_touches
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, key_of, view_check, view_get_unchanged, view_of
 from tenure._store.tree cimport key_compare
@@ -73,6 +74,16 @@ cdef inline bint replaces_database(const Change* c, uint32_t database) noexcept 
     return c.kind == EFFECT_SWAP and (c.database == database or c.other == database)
 
 
+cdef JournalCode pass_summary(Watch* w) noexcept nogil:
+    if not follows(w, w.record.behind):         # else this member has not come as far as the watcher yet
+        if summary_touches(w.record.entry.data, w.record.size, w.first, w.end):
+            return JOURNAL_GONE
+        w.version = w.record.behind
+        w.number = WHOLE
+    w.at = w.record.next
+    return JOURNAL_READ
+
+
 cdef JournalCode take_record(Watch* w) noexcept nogil:
     cdef Reader r = Reader(w.record.entry.data + 1, w.record.entry.data + w.record.size, False)
     cdef bint room = True
@@ -122,7 +133,9 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
         return JOURNAL_GONE
     if code != JOURNAL_READ:
         return code
-    return take_record(w) if follows(w, w.record.before) else JOURNAL_GONE
+    if not follows(w, w.record.before):
+        return JOURNAL_GONE
+    return pass_summary(w) if <unsigned char>w.record.entry.data[0] == SUMMARY else take_record(w)
 
 
 cdef void watch_release(Watch* w) noexcept nogil:
@@ -136,13 +149,21 @@ class Forgotten(Exception):
 
 @cython.final
 cdef class Watcher:
-    """Watches first <= key < end (None: no upper bound) in one database, after a cursor. One thread at a time."""
+    """Watches first <= key < end (None: no upper bound) in one database, after a cursor. One thread at a time.
+
+    With `prefixes`, it reports only keys that begin with one of them. The cost of a change grows with the number of their
+    lengths, not with their number.
+    """
     cdef View view
+    cdef frozenset prefixes
+    cdef tuple lengths
     cdef tuple bounds           # `watch` points into them
     cdef Watch watch
 
     def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
-                  bytes first=b"", bytes end=None, uint32_t database=0):
+                  bytes first=b"", bytes end=None, uint32_t database=0, frozenset prefixes=None):
+        self.prefixes = prefixes
+        self.lengths = tuple(sorted({len(prefix) for prefix in prefixes or ()}))
         self.view = view_of(machine)
         view_check(self.view, database)
         self.bounds = (first, end)
@@ -157,7 +178,16 @@ cdef class Watcher:
     def __dealloc__(self):
         watch_release(&self.watch)
 
+    cdef bint is_wanted(self, Key key) except -1:
+        cdef uint32_t length
+        for length in self.lengths:
+            if length <= key.size and PyBytes_FromStringAndSize(key.bytes, length) in self.prefixes:
+                return True
+        return self.prefixes is None
+
     cdef int report(self, list found, const KeyChange* one) except -1:
+        if not self.is_wanted(one.key):
+            return 0
         if one.kind == EFFECT_DROP:
             value = None
         elif one.kind == EFFECT_STRING:
@@ -169,24 +199,15 @@ cdef class Watcher:
         found.append((one.version, one.number, PyBytes_FromStringAndSize(one.key.bytes, one.key.size), value))
         return 0
 
-    def move_to(self, View view not None) -> bool:
-        """Continue in the journal of another view of the same group. Returns whether it is another one."""
-        if view is self.view:
-            return False
-        self.view = view
-        self.watch.journal = view.journal
-        self.watch.placed = False
-        return True
-
-    def leave(self) -> None:
-        """Release the view, and with it an ended member's memory. Nothing is found until `move_to`."""
-        self.view = None
-        self.watch.journal = NULL
+    @property
+    def place(self) -> tuple:
+        """The cursor after all that was taken or passed over."""
+        return self.watch.version, self.watch.number
 
     def take(self, uint32_t most=1000) -> list:
         """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
 
-        Forgotten: something that may have changed is not known here any more. The watcher cannot be used afterwards.
+        Forgotten: something that may have changed after `place` is not known here any more.
         """
         cdef JournalCode code
         cdef size_t i
@@ -196,7 +217,7 @@ cdef class Watcher:
         view_check(self.view, self.watch.database)
         while <size_t>len(found) < most:
             code = watch_next(&self.watch)
-            if code == JOURNAL_END:
+            if code == JOURNAL_END or (code == JOURNAL_GONE and found):
                 break
             if code == JOURNAL_NO_MEMORY:
                 raise MemoryError("no memory for what has changed")

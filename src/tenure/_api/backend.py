@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from tenure._api.changes import ChangePage, Place
-    from tenure._api.watchers import Watchers
     from tenure._store.reading import View
 
 __all__ = ["ANY_FATE", "DIAGNOSIS_KEPT_S", "DIAGNOSIS_S", "Backend", "BackendSource", "backend_of"]
@@ -116,10 +115,10 @@ class Backend(ABC):
         """
         return None
 
-    @property
-    def watchers(self) -> Watchers:
-        """The watchers of the replica."""
-        raise NotImplementedError("a backend with a replica must have watchers")
+    def watched_view(self) -> View | None:
+        """Like `view`, but raise `Closed` if no more changes can be expected."""
+        self.check()
+        return self.view()
 
     # ------------------------------------------------------------------------------------------ facts, without a fence
 
@@ -138,8 +137,17 @@ class Backend(ABC):
         """Return the group's date as Unix time."""
         if (view := self.view()) is not None:
             return view.date_ms()
-        seconds, microseconds = self.query([b"TIME"], None)
-        return int(seconds) * 1000 + int(microseconds) // 1000
+        return ms_of(self.query([b"TIME"], None))
+
+    async def date_ms_async(self) -> int:
+        """See `date_ms`. Only the background thread calls this."""
+        if (view := self.view()) is not None:
+            return view.date_ms()
+        return ms_of(await self.query_async([b"TIME"], None))
+
+
+def ms_of(reply: list[bytes]) -> int:
+    return int(reply[0]) * 1000 + int(reply[1]) // 1000
 
 
 class BackendSource(Protocol):

@@ -64,7 +64,9 @@ class ChangePage(NamedTuple):
 def page_of(reply: list[Any]) -> ChangePage:
     """Interpret the reply to `TENURE.CHANGES`."""
     *found, version, number, more = reply
-    return ChangePage(list(map(Change, found[2::4], found[3::4], found[0::4], found[1::4])), (version, number), more != 0)
+    return ChangePage(
+        list(map(Change, found[2::4], found[3::4], found[0::4], found[1::4])), (version, number), more != 0
+    )
 
 
 def range_around(prefixes: Collection[bytes]) -> tuple[bytes, bytes | None]:

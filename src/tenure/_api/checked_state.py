@@ -9,12 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tenure._api.codec import transaction
-from tenure._api.commands import refusal
+from tenure._api.commands import left_of, refusal
+from tenure.errors import Conflict
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
 
-__all__ = ["NEWEST_VERSION", "CheckedState"]
+__all__ = ["NEWEST_VERSION", "CheckedState", "checked_range_async"]
 
 # The first element of this command's reply is the store's version.
 NEWEST_VERSION = (b"TENURE.READ", transaction.encode(0, 0, {}, [], {}), b"", b"", b"+", b"0")
@@ -66,3 +67,23 @@ class CheckedState:
         seen = (first if more is None else more, end) if backwards else (first, end if more is None else more)
         self._ranges.append((*seen, passed))
         return [pair for pair in zip(found[::2], found[1::2], strict=True) if pair[1] is not None], more
+
+
+async def checked_range_async(
+    backend: Backend, first: bytes, end: bytes | None, deadline: float | None
+) -> tuple[dict[bytes, bytes], int]:
+    """Return a whole range of one instant, and its version. It begins again if a page that was read changes."""
+    pairs: dict[bytes, bytes] = {}
+    at, version, count = first, 0, 0
+    while True:
+        footprint = transaction.encode(0, version, {}, [] if at == first else [(first, at, count)], {})
+        command = [b"TENURE.READ", footprint, at, end or b"", b"+", b"1000"]
+        try:
+            *found, version, passed, more = await backend.query_async(command, left_of(deadline))
+        except Conflict:
+            pairs, at, count = {}, first, 0
+            continue
+        pairs.update(pair for pair in zip(found[::2], found[1::2], strict=True) if pair[1] is not None)
+        if more is None:
+            return pairs, version
+        at, count = more, count + passed

@@ -127,8 +127,8 @@ def next_reply(stream: io.BytesIO) -> Any:
     raise ValueError("the member's reply is malformed")
 
 
-def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, wait_ms: int = 0) -> bytes:
-    return pack(LOCK, kind, name, holder, ttl_ms, wait_ms)
+def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, wait_ms: int = 0, note: bytes = b"") -> bytes:
+    return pack(LOCK, kind, name, holder, ttl_ms, wait_ms, *((note, 0) if note else ()))
 
 
 def encode_numbered(session: int, number: int, below: int, request: bytes) -> bytes:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, key_reads, watching
+from tenure._api import commands, key_reads, own_writes
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
     REQUIRED,
@@ -30,26 +30,28 @@ from tenure._api.commands import (
 from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
 from tenure._api.locks import AsyncLock, Lock
+from tenure._api.locks.claims import ROLE
 from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
-from tenure._api.snapshots import Snapshot, span
 from tenure._api.transactions import Transactions
+from tenure._api.watching import AsyncWatch, Watch
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
-    from tenure._api.changes import Change, Cursor
+    from tenure._api.changes import Cursor
     from tenure._api.commands import Key, Pairs
     from tenure._api.groups import Groups
+    from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._store.machine import KeyValueMachine
+    from tenure.config import Duration
 
 __all__ = ["AsyncKeyValue", "KeyValue"]
 
 T = TypeVar("T")
 
-ROLE = b"\0role:"  # keeps roles separate from the names of locks
 NOT_PICKLED = (
     "a store cannot be pickled: write `tenure.connect(...)` where the other process needs it, with the addresses "
     "at which Redis clients reach the members"
@@ -232,7 +234,12 @@ class KeyValue(LeaseReads, ServiceCalls):
     def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
         """Send a request that concerns `keys` to their group, and return the decoded answer."""
         backend = self._groups.sole or self._groups.writer_of(keys)
-        return outcome(backend.send(request, timeout_s))
+        if not own_writes.followers:
+            return outcome(backend.send(request, timeout_s))
+        deadline = deadline_of(timeout_s)
+        answer = outcome(backend.send(request, timeout_s))
+        own_writes.show(keys, deadline)
+        return answer
 
     # ------------------------------------------------------------------------------------------------ transactions
 
@@ -259,7 +266,7 @@ class KeyValue(LeaseReads, ServiceCalls):
 
     # --------------------------------------------------------------------------------------------- watching, locks
 
-    def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> Iterator[Change]:
+    def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> Watch:
         """Return every change of the keys that begin with `prefix`, once and in order, and wait for the next one.
 
         Several appends to a key, or renames of it, may be reported as one change. Collections are not reported.
@@ -273,10 +280,11 @@ class KeyValue(LeaseReads, ServiceCalls):
             Compacted: the changes since then are no longer kept, the store was flushed, or `after` is beyond the
                 store's version, as after a restore: begin with a snapshot.
             Closed: the member was closed.
+            NotLeader: the member was removed from the group.
         """
-        return watching.watch(self._groups.only("watch"), *span(prefix, None, None), after)
+        return Watch(self._groups.only("watch"), key_bytes(prefix), after)
 
-    def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
+    def lock(self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
         """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
 
         Args:
@@ -285,11 +293,12 @@ class KeyValue(LeaseReads, ServiceCalls):
             timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
 
         Raises:
-            Timeout: when the block is entered: another client has the lock.
+            LockHeld: when the block is entered: another client still has the lock. It is a `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`.
         """
         return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
 
-    def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> Lock:
+    def elected(self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
         """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
         return Lock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
 
@@ -568,16 +577,15 @@ class AsyncKeyValue(AsyncServiceCalls):
         """As `KeyValue.run`; `function` may be a coroutine function."""
         return await self.transactions.run_for_asyncio(function, timeout)
 
-    async def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncIterator[Change]:
-        """As `KeyValue.watch`, for `async for`; without `after` it begins with the first step."""
-        async for change in watching.watch_async(self._groups.only("watch"), *span(prefix, None, None), after):
-            yield change
+    def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncWatch:
+        """As `KeyValue.watch`, for `async for`. Without `after`, it begins with `async with` or its first step."""
+        return AsyncWatch(self._groups.only("watch"), key_bytes(prefix), after)
 
-    def lock(self, name: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
+    def lock(self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> AsyncLock:
         """As `KeyValue.lock`, for `async with`."""
         return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
 
-    def elected(self, role: Key, *, ttl: float = 10.0, timeout: float | None = None) -> AsyncLock:
+    def elected(self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> AsyncLock:
         """As `KeyValue.elected`, for `async with`."""
         return AsyncLock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
 
@@ -588,4 +596,9 @@ class AsyncKeyValue(AsyncServiceCalls):
 
     async def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
         backend = self._groups.sole or self._groups.writer_of(keys)
-        return outcome(await backend.send_async(request, timeout_s))
+        if not own_writes.followers:
+            return outcome(await backend.send_async(request, timeout_s))
+        deadline = deadline_of(timeout_s)
+        answer = outcome(await backend.send_async(request, timeout_s))
+        await own_writes.show_async(keys, deadline)
+        return answer

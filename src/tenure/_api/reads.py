@@ -12,9 +12,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import commands
-from tenure._api.checked_state import NEWEST_VERSION, CheckedState
+from tenure._api.checked_state import NEWEST_VERSION, CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, LeaseReads, pin
 from tenure._api.commands import deadline_of, left_of
+from tenure._api.views import ReadView
 from tenure.errors import InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
@@ -33,9 +34,11 @@ __all__ = [
     "as_a_read",
     "newest_state",
     "newest_state_async",
+    "range_async",
     "read",
     "read_async",
     "recent_state",
+    "replica_age_async",
     "state_now",
 ]
 
@@ -119,6 +122,24 @@ async def newest_state_async(backend: Backend, timeout_s: float | None, database
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
     return CheckedState(backend, timeout_s)
+
+
+async def range_async(
+    backend: Backend, first: bytes, end: bytes | None, timeout_s: float | None
+) -> tuple[dict[bytes, bytes], int]:
+    """Return all keys and values of a range in the newest state, and its version. It never blocks the event loop."""
+    if (view := await backend.fence_async(deadline := deadline_of(timeout_s))) is not None:
+        state = held if (held := pin(view)).is_settled(0) else await newest_state_async(backend, left_of(deadline))
+        if not isinstance(state, CheckedState):
+            return dict(ReadView(state).items(first, end)), state.version
+    return await checked_range_async(backend, first, end, deadline)
+
+
+async def replica_age_async(backend: Backend, max_age_s: float) -> float | None:
+    """Return by how much the replica may be behind; if that may exceed `max_age_s`, fence it. None: there is none."""
+    if (recent := recent_state(backend, max_age_s)) is not None:
+        return recent[1]
+    return None if await backend.fence_async(deadline_of(max_age_s)) is None else 0.0
 
 
 def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> PinnedState | None:

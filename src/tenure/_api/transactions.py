@@ -15,7 +15,7 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
-from tenure._api import reads
+from tenure._api import own_writes, reads
 from tenure._api.codec import transaction
 from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure._api.groups import groups_of, tag_of
@@ -126,6 +126,8 @@ class Transaction(Snapshot):
         buffer = self._end(kind)
         if buffer is not None:
             self.made = commit_version(buffer, self._backend.send(buffer.request(), left_of(self._deadline)))
+            if own_writes.followers:
+                own_writes.show(buffer.written_keys(), self._deadline)
 
     async def __aenter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
@@ -137,6 +139,8 @@ class Transaction(Snapshot):
         if buffer is not None:
             answer = await self._backend.send_async(buffer.request(), left_of(self._deadline))
             self.made = commit_version(buffer, answer)
+            if own_writes.followers:
+                await own_writes.show_async(buffer.written_keys(), self._deadline)
 
 
 class RoutedTransaction(Transaction):

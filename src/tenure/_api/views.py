@@ -165,6 +165,10 @@ class WriteBuffer(ReadView):
         """Whether the transaction has any writes."""
         return bool(self._writes)
 
+    def written_keys(self) -> list[bytes]:
+        """The keys that it sets or deletes."""
+        return list(self._writes)
+
     def request(self) -> bytes:
         """Encode the reads and writes as a request for the leader."""
         ranges = [

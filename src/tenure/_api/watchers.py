@@ -1,180 +1,270 @@
-"""`Watchers`: watchers in a process that sees a member's memory.
+"""`Watchers`: reads the changes of a store once for the whole process, and hands each to the subscribers of its prefix.
 
-A watcher reads the journal of what the member has applied. One thread per store wakes the blocked watchers, and runs
-only while there are any.
+    a subscription catches up alone  ->  it is live: the common reader fills its queue  ->  it ends
+                 ^                                        |
+                 +-- its queue was full and is empty again, or the common reader has missed something
+
+A live subscription has every change up to the common reader's cursor, so it never falls behind while nothing concerns
+it. The common reader may go back for one that joins. Each subscription skips what it has had already.
+
+Only the background thread runs this code, except where a docstring says "any thread".
 """
 
 from __future__ import annotations
 
 import asyncio
-import threading
-import time
+import collections
+import contextlib
 from typing import TYPE_CHECKING
 
-from tenure._api.changes import Change
-from tenure._process.forks import is_uwsgi_master
-from tenure._process.greenlets import call_blocking
-from tenure._store.watching import Forgotten, Watcher, await_change, journal_version
-from tenure.errors import Compacted, TenureError
+from tenure._api import reads
+from tenure._api.journals import ChangeReader, JournalSleep
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess, this_process
+from tenure._process.waiting import Bell
+from tenure.errors import Compacted, NotLeader, OutcomeUnknown, Overloaded, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
+    from collections.abc import Iterable
 
-    from tenure._api.changes import Cursor
-    from tenure._store.reading import View
+    from tenure._api.backend import Backend
+    from tenure._api.changes import Change, Place
 
-__all__ = ["Watch", "Watchers"]
+__all__ = ["WHOLE", "Subscription", "Watchers"]
 
-POLL_S = 0.2  # between two checks whether the member has ended
-TAKEOVER_S = 0.01  # between two checks for the next holder
-UNWOKEN_S = 0.01  # between two checks of a watcher that no thread wakes
-PAGE = 1000
+WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
+QUEUE_BYTES = 8 << 20  # beyond this, a subscription continues from the journal once its queue is empty
+CHANGE_BYTES = 200  # of the objects around a key and its value
+CONFIRM_S = 2.0  # between two checks that a replica still follows the leader
+RETRY_S = 0.05
+PASSING = (Timeout, Overloaded, OutcomeUnknown)  # a watcher outlasts any outage
 
 
-class Watch:
-    """A watcher of a range of keys, which can move from one holder's journal to the next."""
+class Subscription:
+    """The changes of one prefix after a cursor.
 
-    def __init__(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> None:
-        cursor = (after,) if isinstance(after, int) else after
-        self._watcher = Watcher(view, *cursor, first=first, end=end)
-        self._using = threading.Lock()
-        self._unread: list[tuple[int, int, bytes, bytes | None]] = []  # of a former holder's journal
-        self._forgotten = False  # changes are missing after those
+    Attributes:
+        queue: the changes that were not taken yet. Any thread may take from its left.
+        bell: rung when there is news.
+        error: why it has ended. It counts once the queue is empty.
+        place: it has had all changes up to this cursor.
+        watchers: those that it is live in.
+    """
 
-    def take(self, view: View | None) -> list[Change]:
-        """Return the next changes. `view` is the store's current one, or None during a takeover."""
-        with self._using:
-            found, self._unread = self._unread, []
-            # A former holder's journal is read to its end first, since the next one's may begin later.
-            found = found or self._read()
-            if not found and view is not None and self._watcher.move_to(view):
-                found = self._read()
-        if not found and self._forgotten:
-            raise Compacted("the changes since then are no longer kept: take a snapshot, and watch from its version")
-        return [Change(key, value, version, number) for version, number, key, value in found]
+    def __init__(self, backend: Backend, prefix: bytes, after: Place, bell: Bell | None = None) -> None:
+        self.backend = backend
+        self.prefix = prefix
+        self.place = after
+        self.here = this_process().here
+        self.queue: collections.deque[Change] = collections.deque()
+        self.bell = bell or Bell()
+        self.error: Exception | None = None
+        self.watchers: Watchers | None = None
+        self.is_closed = False
+        self._background = background()
+        self._paused: dict[None, bool] = {}  # so that only one caller resumes it
+        self._bytes = 0  # at least those in the queue
+        self._catching_up: asyncio.Task[None] | None = None
 
-    def leave(self) -> None:
-        """Copy what is unread from an ended member's journal, so that its memory is freed before the next one loads."""
-        if self._using.acquire(timeout=POLL_S):
+    def start(self) -> None:
+        """Begin to fill the queue. Any thread."""
+        self._background.post(self.catch_up)
+
+    def close(self) -> None:
+        """End it. Any thread, and a finaliser."""
+        if not self.is_closed:
+            self.is_closed = True
+            self._background.post(self._leave)
+
+    def has_news(self) -> bool:
+        """Whether there is a change or an end. Any thread."""
+        if self._paused and not self.queue and self._paused.pop(None, False):
+            self.start()
+        return bool(self.queue) or self.error is not None or self.is_closed
+
+    def copy(self) -> Subscription:
+        """Return one that continues in a forked child. The parent's thread may have stopped anywhere."""
+        place = self.place if self.watchers is None else max(self.place, self.watchers.handed_out)
+        copy = Subscription(self.backend, self.prefix, max(place, self.queue[-1].place) if self.queue else place)
+        copy.queue += self.queue
+        return copy
+
+    def catch_up(self) -> None:
+        """Read alone up to the present, and then become live."""
+        if not self.is_closed and self.watchers is None and (self._catching_up is None or self._catching_up.done()):
+            self._catching_up = self._background.spawn(self._read_alone())
+
+    async def _read_alone(self) -> None:
+        reader, is_checked = ChangeReader(self.backend, frozenset({self.prefix}), self.place), False
+        while True:
             try:
-                while found := self._read():
-                    self._unread += found
-                self._watcher.leave()
-            finally:
-                self._using.release()
+                if not is_checked:
+                    await reader.check_cursor()
+                    is_checked = True
+                page = await reader.next(None)
+            except PASSING:
+                await asyncio.sleep(RETRY_S)
+                continue
+            except Exception as error:  # noqa: BLE001 - its caller raises it
+                self.fail(error)
+                return
+            has_room = self.receive(change for change in page.changes if change.key.startswith(self.prefix))
+            self.place = max(self.place, page.place)
+            if not has_room:
+                self.pause()
+                return
+            if not page.more:
+                watchers_of(self.backend).add(self)
+                return
+            await asyncio.sleep(0)
 
-    def _read(self) -> list[tuple[int, int, bytes, bytes | None]]:
-        try:
-            return [] if self._forgotten else self._watcher.take(PAGE)
-        except Forgotten:
-            self._forgotten = True
-            return []
+    def receive(self, changes: Iterable[Change]) -> bool:
+        """Append the changes that are new to it. Returns whether it has room for more."""
+        if not self.queue:
+            self._bytes = 0
+        if fresh := [change for change in changes if change[2:] > self.place]:
+            self.queue += fresh
+            self.place = fresh[-1].place
+            self._bytes += bytes_of(fresh)
+            self.bell.ring()
+        if self._bytes < QUEUE_BYTES:
+            return True
+        self._bytes = bytes_of(self.queue.copy())
+        return self._bytes < QUEUE_BYTES // 2
+
+    def pause(self) -> None:
+        """Stop until the queue is empty."""
+        self._paused[None] = True
+        self.bell.ring()
+
+    def fail(self, error: Exception) -> None:
+        """End it with an error."""
+        self.error = error.with_traceback(None)  # the frames would keep a member's memory
+        self.bell.ring()
+
+    def _leave(self) -> None:
+        if self._catching_up is not None:
+            self._catching_up.cancel()
+        if self.watchers is not None:
+            self.watchers.remove(self)
+        self.queue.clear()
+        self.bell.ring()
+
+
+def bytes_of(changes: Iterable[Change]) -> int:
+    return sum(CHANGE_BYTES + len(change.key) + len(change.value or b"") for change in changes)
 
 
 class Watchers:
-    """Wakes callers that wait for a store to change. Any thread."""
+    """The live subscriptions of one backend. It ends with the last of them.
 
-    def __init__(self, current: Callable[[], View | None], register: Callable[[Watch], None] | None = None) -> None:
-        """`current` returns the store's view, or None during a takeover. It raises if watching must end.
+    Attributes:
+        handed_out: the cursor up to which all of them have their changes.
+        confirmed_at: when the leader was last known to have nothing else.
+    """
 
-        `register` is told of each new watch.
-        """
-        self._current = current
-        self._register = register
-        self._lock = threading.Lock()
-        self._waiting: set[Callable[[], object]] = set()
-        self._thread: threading.Thread | None = None
+    def __init__(self, backend: Backend, after: Place) -> None:
+        self.handed_out = after
+        self.confirmed_at = now_s()
+        self._backend = backend
+        self._live: dict[bytes, set[Subscription]] = {}
+        self._lengths: collections.Counter[int] = collections.Counter()  # of the prefixes
+        self._asked: frozenset[bytes] = frozenset()
+        self._sleep = JournalSleep()
+        self._reading = background().spawn(self._read())
+        self._confirming = background().spawn(self._confirm())
 
-    def changes(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> Iterator[Change]:
-        """Return the changes in a range of keys after a cursor, without end."""
-        return self._follow(self._begin(view, first, end, after))
+    def add(self, subscription: Subscription) -> None:
+        """Make a subscription live that has caught up."""
+        if subscription.prefix not in self._live:
+            self._lengths[len(subscription.prefix)] += 1
+        self._live.setdefault(subscription.prefix, set()).add(subscription)
+        is_behind = subscription.place < self.handed_out
+        self.handed_out = min(self.handed_out, subscription.place)
+        subscription.watchers = self
+        if self._asked and (is_behind or subscription.prefix not in self._asked):
+            self._asked = frozenset()  # until the new reader begins, so that many subscriptions share one restart
+            self._reading.cancel()
+            self._reading = background().spawn(self._read())
 
-    def changes_async(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> AsyncIterator[Change]:
-        """See `changes`."""
-        return self._follow_async(self._begin(view, first, end, after))
+    def remove(self, subscription: Subscription) -> None:
+        """The reverse of `add`."""
+        subscription.place = max(subscription.place, self.handed_out)
+        subscription.watchers = None
+        self._live[subscription.prefix].discard(subscription)
+        if not self._live[subscription.prefix]:
+            del self._live[subscription.prefix]
+            self._lengths -= collections.Counter([len(subscription.prefix)])
+        if not self._live:
+            del everyone()[self._backend]
+            self._reading.cancel()
+            self._confirming.cancel()
 
-    def _begin(self, view: View, first: bytes, end: bytes | None, after: Cursor) -> Watch:
-        watch = Watch(view, first, end, after)
-        if self._register is not None:
-            self._register(watch)
-        return watch
-
-    def _follow(self, watch: Watch) -> Iterator[Change]:
-        while is_uwsgi_master():
-            found = watch.take(self._current())
-            yield from found
-            time.sleep(0 if found else UNWOKEN_S)
-        woken = threading.Event()
-        self._add(woken.set)
-        try:
-            while True:
-                woken.clear()
-                found = watch.take(self._current())
-                yield from found
-                if not found:
-                    woken.wait()
-        finally:
-            self._remove(woken.set)
-
-    async def _follow_async(self, watch: Watch) -> AsyncIterator[Change]:
-        while is_uwsgi_master():
-            found = watch.take(self._current())
-            for one in found:
-                yield one
-            await asyncio.sleep(0 if found else UNWOKEN_S)
-        loop, woken = asyncio.get_running_loop(), asyncio.Event()
-
-        def wake() -> None:
-            loop.call_soon_threadsafe(woken.set)
-
-        self._add(wake)
-        try:
-            while True:
-                woken.clear()
-                found = watch.take(self._current())
-                for one in found:
-                    yield one
-                if found:
-                    await asyncio.sleep(0)
-                else:
-                    await woken.wait()
-        finally:
-            self._remove(wake)
-
-    def _add(self, wake: Callable[[], object]) -> None:
-        with self._lock:
-            self._waiting.add(wake)
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name="tenure-watch", daemon=True)
-                self._thread.start()
-
-    def _remove(self, wake: Callable[[], object]) -> None:
-        self._waiting.discard(wake)  # without the lock: a forked child finalises its parent's watchers, too
-
-    def _wait(self, seen: tuple[View, int] | None) -> tuple[View, int] | None:
-        """Wait a while for something other than `seen`. Returns the view and its version; None without a view."""
-        try:
-            view = self._current()
-        except TenureError:  # each watcher raises it for itself
-            view = None
-        if view is None:
-            time.sleep(TAKEOVER_S)
-            return None
-        if seen is not None and seen[0] is view:
-            call_blocking(await_change, view, seen[1], POLL_S)
-        return view, journal_version(view)
-
-    def _run(self) -> None:
-        seen: tuple[View, int] | None = None
+    async def _read(self) -> None:
+        self._asked = frozenset(self._live)
+        reader = ChangeReader(self._backend, self._asked, self.handed_out)
         while True:
-            before, seen = seen, self._wait(seen)
-            with self._lock:
-                if not self._waiting:
-                    self._thread = None
-                    return
-                waiting = self._waiting.copy() if seen is None or seen != before else set()
-            for wake in waiting:
-                try:
-                    wake()
-                except RuntimeError:  # its event loop is closed
-                    self._remove(wake)
+            try:
+                page = await reader.next(self._sleep)
+            except PASSING:
+                await asyncio.sleep(RETRY_S)
+                continue
+            except Compacted:  # each finds out for itself whether it has missed something
+                self.handed_out = reader.place
+                for subscription in self._remove_all():
+                    subscription.catch_up()
+                return
+            except Exception as error:  # noqa: BLE001 - the callers raise it
+                self._fail(error)
+                return
+            if reader.has_asked_leader:
+                self.confirmed_at = now_s()
+            self._hand_out(page.changes, page.place)
+            await asyncio.sleep(0)
+
+    def _hand_out(self, changes: list[Change], place: Place) -> None:
+        by_prefix: dict[bytes, list[Change]] = {}
+        for change in changes:
+            for length in self._lengths:
+                if len(change.key) >= length and (prefix := change.key[:length]) in self._live:
+                    by_prefix.setdefault(prefix, []).append(change)
+        full = [one for prefix, found in by_prefix.items() for one in self._live[prefix] if not one.receive(found)]
+        self.handed_out = place
+        for subscription in full:
+            self.remove(subscription)
+            subscription.pause()
+
+    async def _confirm(self) -> None:
+        """The journal of a member that was cut off or removed is as silent as that of an idle group."""
+        while True:
+            await asyncio.sleep(CONFIRM_S)
+            began = now_s()
+            try:
+                with contextlib.suppress(*PASSING):
+                    if (age_s := await reads.replica_age_async(self._backend, CONFIRM_S)) is not None:
+                        self.confirmed_at = max(self.confirmed_at, began - age_s)
+            except NotLeader as error:
+                self._fail(error)
+                return
+            except TenureError:  # the reader learns of a member's end, and a shared store gets another
+                continue
+
+    def _remove_all(self) -> list[Subscription]:
+        subscriptions = [one for same in self._live.values() for one in same]
+        for subscription in subscriptions:
+            self.remove(subscription)
+        return subscriptions
+
+    def _fail(self, error: Exception) -> None:
+        for subscription in self._remove_all():
+            subscription.fail(error)
+
+
+everyone = PerProcess(dict["Backend", Watchers]).get
+
+
+def watchers_of(backend: Backend) -> Watchers:
+    if backend not in everyone():
+        everyone()[backend] = Watchers(backend, (1 << 64, 0))
+    return everyone()[backend]

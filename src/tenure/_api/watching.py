@@ -1,128 +1,179 @@
-"""`watch` over any backend: it follows the journal of a replica, or else polls the leader.
-
-A cursor beyond the store's version is refused. It comes from other data, as before a restore, and its watcher would
-miss every change until the store had caught up. A replica that is merely behind looks the same, so only a fenced read
-can decide. The leader checks the cursors of watchers that poll it.
-"""
+"""`Watch` and `AsyncWatch`: the iterators over changes. They take from a queue that the background thread fills."""
 
 from __future__ import annotations
 
 import asyncio
-import time
-from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+import copy
+import math
+from typing import TYPE_CHECKING, Any, Self
 
 from tenure._api import reads
-from tenure._api.changes import Change
 from tenure._api.checked_state import NEWEST_VERSION
-from tenure.errors import Compacted, Timeout
+from tenure._api.watchers import WHOLE, Subscription
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.config import as_seconds
+from tenure.errors import Closed, InvalidArgument, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
     from tenure._api.backend import Backend
-    from tenure._api.changes import Cursor
-    from tenure._api.views import PinnedState
+    from tenure._api.changes import Change, Cursor, Place
+    from tenure.config import Duration
 
-__all__ = ["watch", "watch_async"]
+__all__ = ["AsyncWatch", "Watch"]
 
-BEYOND = "this position is beyond the store's version, as after a restore: take a snapshot, and watch from its version"
-WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
-SHORTEST_PAUSE_S, LONGEST_PAUSE_S = 0.002, 0.025  # between two polls of a watcher
-
-
-def watch(backend: Backend, first: bytes, end: bytes | None, after: Cursor | None) -> Iterator[Change]:
-    """Return every change in a range of keys after a cursor, or from now on. The iterator waits for more."""
-    if after is None:
-        after = reads.newest_state(backend, None).version
-    if (view := backend.view() or backend.fence(None)) is None:
-        return polled(backend, Poll(first, end, after))
-    changes = backend.watchers.changes(view, first, end, after)
-    return changes if view.version >= version_of(after) else with_checked_cursor(backend, after, changes)
+NO_CHANGE = "no key with this prefix has changed in time; the watch goes on"
+BREATH = 100  # an asyncio watch lets other tasks run after this many changes
 
 
-async def watch_async(backend: Backend, first: bytes, end: bytes | None, after: Cursor | None) -> AsyncIterator[Change]:
-    """See `watch`."""
-    if (backend.view() or await backend.fence_async(None)) is not None:
-        if after is None:
-            after = (await reads.newest_state_async(backend, None)).version
-        await check_cursor_async(backend, after)
-    elif after is None:
-        after = int((await backend.query_async(NEWEST_VERSION, None))[0])
-    if (view := backend.view() or await backend.fence_async(None)) is None:
-        changes = polled_async(backend, Poll(first, end, after))
-    else:
-        changes = backend.watchers.changes_async(view, first, end, after)
-    del view  # it would keep the first holder's memory for as long as the watch lasts
-    async for change in changes:
-        yield change
+def place_of(after: object) -> Place:
+    """A cursor that was stored as JSON is a list."""
+    place = (after, WHOLE) if isinstance(after, int) else tuple(after) if isinstance(after, tuple | list) else ()
+    if len(place) != 2 or not all(isinstance(part, int) and 0 <= part < 1 << 63 for part in place):
+        raise InvalidArgument("after: expected the `version` of a snapshot or the `place` of a change", field="after")
+    return place[0], place[1]
 
 
-# ------------------------------------------------------------------------------------------------------- with a replica
+class Subscriber:
+    """What both faces share."""
+
+    _subscription: Subscription | None = None
+
+    def __init__(self, backend: Backend, prefix: bytes) -> None:
+        self._backend = backend
+        self._prefix = prefix
+        self._is_closed = False
+
+    def close(self) -> None:
+        """End the watch, from any thread. A loop that waits for its next change ends."""
+        self._is_closed = True
+        if self._subscription is not None:
+            self._subscription.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def _subscribe(self, subscription: Subscription) -> Subscription:
+        self._backend.attach()
+        self._subscription = subscription
+        subscription.start()
+        if self._is_closed:
+            subscription.close()
+        return subscription
+
+    def _in_this_process(self, subscription: Subscription) -> Subscription:
+        return subscription if subscription.here[0] else self._subscribe(subscription.copy())
+
+    def _take(self, subscription: Subscription) -> Change | None:
+        """Return the next change if it is there."""
+        self._backend.check()
+        error = subscription.error  # first: changes come before it
+        try:
+            return subscription.queue.popleft()
+        except IndexError:
+            pass
+        if error is None:
+            return None
+        raise copy.copy(error) if isinstance(error, TenureError) else error  # other watches have the same one
 
 
-def version_of(after: Cursor) -> int:
-    return after if isinstance(after, int) else after[0]
+class Watch(Subscriber):
+    """The changes of the keys with a prefix, for `for`; get it as `kv.watch(prefix)`. It also works in `with`."""
+
+    def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
+        super().__init__(backend, prefix)
+        place = place_of(reads.newest_state(backend, None).version if after is None else after)
+        self._subscribe(Subscription(backend, prefix, place))
+
+    def next(self, timeout: Duration | None = None) -> Change:
+        """Wait for the next change.
+
+        Raises:
+            Timeout: none came within `timeout`. The watch goes on.
+            Closed: the watch or its store is closed.
+        """
+        if (change := self._next(math.inf if timeout is None else as_seconds("timeout", timeout))) is None:
+            raise Closed("the watch is closed")
+        return change
+
+    def __next__(self) -> Change:
+        if (change := self._next(math.inf)) is None:
+            raise StopIteration
+        return change
+
+    def _next(self, limit_s: float) -> Change | None:
+        deadline = now_s() + limit_s
+        while not self._is_closed and self._subscription is not None:
+            subscription = self._in_this_process(self._subscription)
+            if (change := self._take(subscription)) is not None:
+                return change
+            if not background().wait_for(subscription.bell, subscription.has_news, deadline - now_s()):
+                raise Timeout(NO_CHANGE)
+        return None
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: Any) -> None:
+        self.close()
 
 
-def has_reached(state: PinnedState | None, after: Cursor) -> bool:
-    return state is not None and state.version >= version_of(after)
+class AsyncWatch(Subscriber):
+    """The same for `async for` and `async with`; get it as `kv.aio.watch(prefix)`. A cancelled step loses nothing."""
 
+    def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
+        super().__init__(backend, prefix)
+        self._after = None if after is None else place_of(after)
+        self._steps = 0
 
-def with_checked_cursor(backend: Backend, after: Cursor, changes: Iterator[Change]) -> Iterator[Change]:
-    while not has_reached(reads.state_now(backend, fenced=False), after):
-        with suppress(Timeout):  # a watcher outlasts an outage
-            if has_reached(reads.newest_state(backend, None), after):
-                break
-            raise Compacted(BEYOND)
-    yield from changes
+    async def next(self, timeout: Duration | None = None) -> Change:  # noqa: ASYNC109
+        """As `Watch.next`."""
+        if (change := await self._next(math.inf if timeout is None else as_seconds("timeout", timeout))) is None:
+            raise Closed("the watch is closed")
+        return change
 
+    async def __anext__(self) -> Change:
+        if (change := await self._next(math.inf)) is None:
+            raise StopAsyncIteration
+        return change
 
-async def check_cursor_async(backend: Backend, after: Cursor) -> None:
-    while not has_reached(reads.state_now(backend, fenced=False), after):
-        with suppress(Timeout):
-            if has_reached(await reads.newest_state_async(backend, None), after):
-                break
-            raise Compacted(BEYOND)
+    async def _next(self, limit_s: float) -> Change | None:
+        deadline = now_s() + limit_s
+        self._steps += 1
+        if self._steps % BREATH == 0:
+            await asyncio.sleep(0)
+        while not self._is_closed:
+            subscription = self._in_this_process(self._subscription or await self._begin(limit_s))
+            if (change := self._take(subscription)) is not None:
+                return change
+            if not await background().wait_for_async(subscription.bell, subscription.has_news, deadline - now_s()):
+                raise Timeout(NO_CHANGE)
+        return None
 
+    async def _begin(self, limit_s: float) -> Subscription:
+        backend, place = self._backend, self._after
+        if place is None:
+            timeout_s = limit_s if 0 < limit_s < math.inf else None
+            view = await backend.fence_async(None if timeout_s is None else now_s() + timeout_s)
+            place = place_of(
+                int((await backend.query_async(NEWEST_VERSION, timeout_s))[0]) if view is None else view.version
+            )
+        return self._subscription or self._subscribe(Subscription(backend, self._prefix, place))
 
-# ---------------------------------------------------------------------------------------------------- without a replica
+    async def aclose(self) -> None:
+        """`close`, under the name that generators have."""
+        self.close()
 
+    def __aiter__(self) -> Self:
+        return self
 
-class Poll:
-    """A watcher that asks the leader for changes, less often while there are none. It outlasts any outage."""
+    async def __aenter__(self) -> Self:
+        if self._subscription is None:
+            await self._begin(math.inf)
+        return self
 
-    def __init__(self, first: bytes, end: bytes | None, after: Cursor) -> None:
-        self._range = (first, end or b"")
-        self._cursor = (after, WHOLE) if isinstance(after, int) else after
-        self._found: list[Any] = []
-        self.pause_s = 0.0
-
-    def command(self) -> list[bytes]:
-        return [b"TENURE.CHANGES", b"%d" % self._cursor[0], b"%d" % self._cursor[1], *self._range]
-
-    def note(self, reply: list[Any]) -> None:
-        *self._found, version, number, more = reply
-        self._cursor = (version, number)
-        self.pause_s = 0.0 if more or self._found else min(2 * self.pause_s + SHORTEST_PAUSE_S, LONGEST_PAUSE_S)
-
-    def take(self) -> Iterator[Change]:
-        found, self._found = self._found, []
-        return map(Change, found[2::4], found[3::4], found[0::4], found[1::4])
-
-
-def polled(backend: Backend, poll: Poll) -> Iterator[Change]:
-    while True:
-        with suppress(Timeout):
-            poll.note(backend.query(poll.command(), None))
-        yield from poll.take()
-        time.sleep(poll.pause_s)
-
-
-async def polled_async(backend: Backend, poll: Poll) -> AsyncIterator[Change]:
-    while True:
-        with suppress(Timeout):
-            poll.note(await backend.query_async(poll.command(), None))
-        for change in poll.take():
-            yield change
-        await asyncio.sleep(poll.pause_s)
+    async def __aexit__(self, *exc_info: Any) -> None:
+        self.close()

@@ -23,6 +23,7 @@ import select
 import selectors
 import socket
 import sys
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from tenure._process.clock import now_s
@@ -47,7 +48,7 @@ start_new_thread = unpatched("_thread", "start_new_thread")
 sleep = unpatched("time", "sleep")
 
 
-class Overdue(Exception):  # noqa: N818 - callers turn it into an error that names their call
+class Overdue(Exception):
     """The work of `Background.run` has not ended in time, and is being cancelled."""
 
 
@@ -261,7 +262,7 @@ class Background:
         if not may_keep_threads():
             return function()
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        start_like_the_host(name, lambda: self._outcome(future, function, ())())
+        start_like_the_host(name, lambda: self._outcome(future, function, ())())  # noqa: PLW0108
         return await future
 
     def _outcome(
@@ -274,8 +275,8 @@ class Background:
             if not self.here[0]:
                 raise  # it ends a child that the function has forked
             failure = error if isinstance(error, Exception) else RuntimeError(repr(error))
-            return lambda: self.post(lambda: future.done() or future.set_exception(failure))
-        return lambda: self.post(lambda: future.done() or future.set_result(result))
+            return partial(self.post, settle, future, future.set_exception, failure)
+        return partial(self.post, settle, future, future.set_result, result)
 
     def _drive(self, entry: object) -> None:
         self._starting.discard(entry)
@@ -353,6 +354,11 @@ class Helper:
                 with contextlib.suppress(ValueError):  # it has just been chosen
                     self._idle.remove(self)
                     return
+
+
+def settle(future: asyncio.Future[Any], how: Callable[[Any], None], outcome: object) -> None:
+    if not future.done():
+        how(outcome)
 
 
 def log_failure(task: asyncio.Task[Any]) -> None:

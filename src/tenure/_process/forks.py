@@ -176,6 +176,11 @@ class PerProcess(Generic[T]):
                         self._made = made = fresh
         return made[1]
 
+    def if_made(self) -> T | None:
+        """Return this process's value, or None if it has not needed one yet."""
+        made = self._made
+        return made[1] if made is not None and made[0][0] else None
+
 
 # ---------------------------------------------------------------------------------------------------------------- uWSGI
 
@@ -198,7 +203,8 @@ def in_uwsgi_workers(start: Callable[[], object]) -> None:
 
     The program may still replace the hook, as importing `uwsgidecorators` does. Then the worker's first call does it.
     """
-    postponed.append(start)
+    if start not in postponed:
+        postponed.append(start)
     chain_uwsgi_hook()
 
 

@@ -28,16 +28,6 @@ def unpatched(module: str, name: str) -> Any:
     return getattr(import_module(module), name) if monkey is None else monkey.get_original(module, name)
 
 
-def call_blocking(function: Callable[..., object], *arguments: object) -> None:
-    """Call a function that sleeps in compiled code. Under gevent, other greenlets run meanwhile."""
-    if gevent_monkey() is None:
-        function(*arguments)
-    else:
-        from gevent import get_hub
-
-        get_hub().threadpool.apply(function, arguments)
-
-
 def starter() -> Callable[[str, Callable[[], None]], None]:
     """Return a function by which any OS thread starts one like the caller's: under gevent, a greenlet of its hub."""
     if gevent_monkey() is None:
@@ -72,7 +62,7 @@ def start_like_the_host(name: str, body: Callable[[], object]) -> None:
 
 
 def application_hub() -> Any:
-    """gevent tells only a thread's own hub. A worker that was patched after the fork may never have called tenure."""
+    """Gevent tells only a thread's own hub. A worker that was patched after the fork may never have called tenure."""
     if (hub := hubs.get(None)) is None or hub.loop is None:
         kind = sys.modules["gevent.hub"].Hub
         found = (one for one in gc.get_referrers(kind) if type(one) is kind and one.main_hub and one.loop is not None)

@@ -14,7 +14,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
-__all__ = ["has_threads", "in_workers", "is_main_process", "loading_module", "may_keep_threads", "stack_of", "still_runs"]
+__all__ = [
+    "has_threads",
+    "in_workers",
+    "is_main_process",
+    "loading_module",
+    "may_keep_threads",
+    "stack_of",
+    "still_runs",
+]
 
 ARBITER = "gunicorn.arbiter"
 
@@ -47,7 +55,7 @@ def in_workers(start: Callable[[], object]) -> None:
     """Have each worker that gunicorn or uWSGI forks from this process call `start` when it begins. It must not wait."""
     if is_uwsgi_master():
         in_uwsgi_workers(start)
-    else:
+    elif start not in for_workers:
         for_workers.append(start)
 
 

@@ -41,7 +41,7 @@ NOT_SENT: Reply = (Code.CLOSED, 0, 0, b"")
 LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
 READ_BYTES = 1 << 16
 STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
-GRACE_S = 0.25  # for the reply to GIVE_UP
+GRACE_S = 0.15  # for the reply to GIVE_UP; a call ends at most 0.2 s after its time limit
 
 
 class Frames:
@@ -274,7 +274,13 @@ class AsyncChannel(Frames):
     def _send(self, data: bytes) -> None:
         was_idle = not self._output
         self._output += data
-        if was_idle and not self._flush():
+        if was_idle and len(self._pending) > 1:  # more may follow in this pass of the loop, as renewals of locks do
+            self._loop.call_soon(self._begin_writing)
+        elif was_idle:
+            self._begin_writing()
+
+    def _begin_writing(self) -> None:
+        if not self._flush():
             self._loop.add_writer(self.socket.fileno(), self._write)
 
     def _write(self) -> None:

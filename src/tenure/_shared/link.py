@@ -21,11 +21,10 @@ import sys
 import threading
 import time
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
 
-from tenure._api.services import background
 from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
+from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
@@ -42,7 +41,6 @@ from tenure.errors import Timeout
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure._api.watchers import Watch
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.directory import SharedDirectory
     from tenure._shared.succession import Request
@@ -70,7 +68,6 @@ class Link:
         opening: whether this process is opening the member now.
         here: the mark of the process that the link belongs to.
         has_no_thread: whether callers must `tend` it.
-        watches: those that read a holder's memory.
     """
 
     def __init__(
@@ -88,7 +85,6 @@ class Link:
         self.closed = False
         self.delay = ""
         self.users = 0
-        self.watches: WeakKeyDictionary[Watch, None] = WeakKeyDictionary()
         self._arguments = arguments
         self._requests = [request]
         self._reported: list[Request] = []
@@ -185,9 +181,6 @@ class Link:
         attachment.end()
         self._farewell = attachment.farewell
         self._claims_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
-        for reference in self.watches.keyrefs() if self.here[0] and not self.closed else ():
-            if (watch := reference()) is not None:
-                watch.leave()
 
     def _note(self, last_error: Exception) -> None:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
@@ -365,7 +358,7 @@ class Links:
     def close_all(self) -> None:
         """Detach from every member, at the end of the process."""
         if self._here[0]:
-            background.close_all()  # in a child process, this handler can run before theirs
+            ending.finish()
             for link in list(self._links.values()):
                 link.close()
 

@@ -9,9 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._api.commands import left_of
-from tenure._api.watchers import Watch, Watchers
+from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure._process.forks import PerProcess
 from tenure._shared.socket_backend import SocketBackend
 from tenure._store.lease_reads import ReaderCell
 from tenure.errors import Closed
@@ -32,7 +31,6 @@ class MappedBackend(SocketBackend):
     def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
         self._cell = ReaderCell()
         self.lease_source = (None, self._cell)
-        self._watchers = PerProcess(lambda: Watchers(self._watched, self._register))
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy)
 
@@ -64,9 +62,10 @@ class MappedBackend(SocketBackend):
         reader = self._reader()
         return reader if reader is not None and reader.wait_applied(index, PASS_S) else None
 
-    def _watched(self) -> Reader | None:
+    def watched_view(self) -> Reader | None:
+        """See `Backend`."""
         if self._is_unmapped():
-            raise Closed("the member has moved to a process whose memory this one cannot read: watch again")
+            return None
         handshake = self.link().handshake  # stands for the latest holder
         if (reader := self._reader()) is not None:
             self._missing = None
@@ -75,14 +74,6 @@ class MappedBackend(SocketBackend):
         elif now_s() - missing[1] > handshake["call_timeout_s"]:
             raise Closed("the member has ended, and no process has taken over within call_timeout_s")
         return reader
-
-    def _register(self, watch: Watch) -> None:
-        self.link().watches[watch] = None
-
-    @property
-    def watchers(self) -> Watchers:
-        """See `Backend`."""
-        return self._watchers.get()
 
     def view(self, *, leased: bool = False) -> Reader | None:
         """See `Backend`."""
@@ -117,3 +108,8 @@ class MappedBackend(SocketBackend):
         """See `Backend`."""
         reader = self._reader()
         return int(self.ask_holder("date_ms")) if reader is None else reader.date_ms()
+
+    async def date_ms_async(self) -> int:
+        """See `Backend`."""
+        reader = self._reader()
+        return await background().aside(self.date_ms) if reader is None else reader.date_ms()

@@ -20,7 +20,7 @@ from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._host.local_front import CALL, FENCE
 from tenure._process.clock import now_s
-from tenure._shared.channels import NOT_SENT
+from tenure._shared.channels import GRACE_S, NOT_SENT
 from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import check_plain, receive, send
 from tenure.config import check_seconds, checked_config, refuse
@@ -304,10 +304,10 @@ class Attempts:
             return f"; this process cannot connect to the member: {reason.decode()}"
         until, text = self.link.diagnosis
         if now_s() > until:  # calls that time out together share one answer
-            try:
-                text = ask_once(self.link, ("obstacle", (), {}), DIAGNOSIS_S)
-            except (OSError, TenureError):
-                text = f"; process {self.link.handshake['pid']}, which holds the member, is busy or stopped"
+            text = f"; process {self.link.handshake['pid']}, which holds the member, is busy or stopped"
+            if (left_s := min(DIAGNOSIS_S, self.deadline + GRACE_S - now_s())) > 0:  # else it has not replied at all
+                with contextlib.suppress(OSError, TenureError):
+                    text = ask_once(self.link, ("obstacle", (), {}), left_s)
             self.link.diagnosis = (now_s() + DIAGNOSIS_KEPT_S, text)
         return text
 

@@ -12,7 +12,7 @@ import struct
 from typing import TYPE_CHECKING, Any
 
 from tenure._api.commands import outcome
-from tenure._api.keyvalue import ROLE
+from tenure._api.locks.claims import ROLE
 from tenure._api.snapshots import span
 from tenure._redis import codec
 from tenure._store.machine import KeyValueMachine

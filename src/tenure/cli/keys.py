@@ -169,7 +169,7 @@ def watch(store: Store, prefix: str, count: int | None, as_json: bool) -> None:
 @with_store
 def locks(store: Store, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
-    from tenure._api.keyvalue import ROLE
+    from tenure._api.locks.claims import ROLE
 
     held = store._backend.query([b"TENURE.LOCKS"], None)
     if not as_json:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tenure._api.backend import Backend
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
 from tenure._api.reads import as_a_read
-from tenure._api.watchers import Watchers
+from tenure._process.background import background
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
 from tenure.errors import Closed, InvalidArgument
@@ -61,25 +60,15 @@ class Member(NamedTuple):
     machine: KeyValueMachine
 
 
-def watched_view(current: list[Member]) -> View:
-    coordinator, machine = current[0]
-    coordinator.check()
-    if coordinator.engine.state in {State.CLOSED, State.FAILED}:
-        raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
-    return machine.view
-
-
 class MemberBackend(Backend):
     """A coordinator, and the machine that its engine applies commands to."""
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        self._current = [Member(coordinator, machine)]  # a list, so that the watchers need not refer to this object
-        self._watchers = Watchers(partial(watched_view, self._current))
         self.move_to(coordinator, machine)
 
     def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""
-        self._current[0] = Member(coordinator, machine)
+        self._current = Member(coordinator, machine)
         self._coordinator = coordinator
         self.lease_source = (coordinator.fence, machine)
 
@@ -111,6 +100,8 @@ class MemberBackend(Backend):
 
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
+        if not self._has_aio():
+            return await background().aside(self.send, request, timeout_s)
         return (await self._coordinator.dispatch_once_for_asyncio(request, timeout_s)).value or b""
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
@@ -120,6 +111,8 @@ class MemberBackend(Backend):
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
+        if not self._has_aio():
+            return await background().aside(self.query, command, timeout_s)
         coordinator = self._coordinator
         coordinator.check()
         with as_a_read():
@@ -128,25 +121,34 @@ class MemberBackend(Backend):
 
     def fence(self, deadline: float | None) -> View:
         """See `Backend`."""
-        coordinator, machine = self._current[0]
+        coordinator, machine = self._current
         if coordinator.try_lease_read() is None:
             coordinator.linearizable_read(timeout=left_of(deadline))
         return machine.view
 
     async def fence_async(self, deadline: float | None) -> View:
         """See `Backend`."""
-        coordinator, machine = self._current[0]
+        coordinator, machine = self._current
         if coordinator.try_lease_read() is None:
+            if not self._has_aio():
+                return await background().aside(self.fence, deadline)
             coordinator.check()
             await awaited(coordinator.engine).linearizable_read(timeout=left_of(deadline))
         return machine.view
 
     def view(self, *, leased: bool = False) -> View | None:
         """See `Backend`. A closed member keeps its memory."""
-        coordinator, machine = self._current[0]
+        coordinator, machine = self._current
         return None if leased and coordinator.try_lease_read() is None else machine.view
 
-    @property
-    def watchers(self) -> Watchers:
+    def watched_view(self) -> View:
         """See `Backend`."""
-        return self._watchers
+        coordinator, machine = self._current
+        coordinator.check()
+        if coordinator.engine.state in {State.CLOSED, State.FAILED}:
+            raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
+        return machine.view
+
+    def _has_aio(self) -> bool:
+        """Without calls for asyncio, an engine still serves the background thread: helper threads wait for it."""
+        return getattr(self._coordinator.engine, "aio", None) is not None or not background().is_current_thread()

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from tenure._api.commands import Key
-    from tenure._api.services.background import Background
     from tenure._api.services.limits import Limiter
+    from tenure._api.services.registry import Services
     from tenure._api.transactions import Transaction
     from tenure._core.read_source import ReadHandle
     from tenure.engine.native import NativeEngine
@@ -179,5 +179,5 @@ class OneGroup(KeyValue):
     def _read_handle(self) -> ReadHandle:
         return self._unchecked._read_handle()
 
-    def _services(self) -> Background:
+    def _services(self) -> Services:
         return self._unchecked._services()

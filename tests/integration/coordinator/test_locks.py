@@ -16,7 +16,7 @@ import pytest
 from tests.slowness import took_less
 
 import tenure
-from tenure._api import locks
+from tenure._api.locks import claims
 from tenure._process import clock
 from tenure._remote import backend as remote
 from tenure._remote.connection import Connection
@@ -71,7 +71,7 @@ def until(condition):
 def ahead(monkeypatch):
     """Seconds for which the machine was suspended."""
     suspended = [0.0]
-    monkeypatch.setattr(locks, "now_s", lambda: clock.now_s() + suspended[0])
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + suspended[0])
     return suspended
 
 

@@ -12,7 +12,7 @@ import pytest
 from tests.integration.cli.processes import wait_until
 
 import tenure
-from tenure._api.services.schedules import Record
+from tenure._api.services.schedule_records import Record
 from tenure.errors import InvalidArgument, OutcomeUnknown
 
 from .programs import run_program

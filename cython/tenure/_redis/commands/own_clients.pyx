@@ -14,6 +14,7 @@ a lock. If the client is gone when the lock is granted, its member releases it.
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
     TENURE.CALL request, TENURE.TAKE request -> the answer
     TENURE.LOCKS -> for each lock that is held: its name, its token, and the milliseconds until it expires
+    TENURE.HOLDERS first end -> the same for a range of names, each also with the milliseconds since its grant and its note
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -162,29 +163,46 @@ cdef void read(Call* c) noexcept nogil:
     reply_array_around(c, page, 2 * shown + 3)
 
 
+cdef void reply_lock(Call* c, Key name, const Item* item, bint with_note) noexcept nogil:
+    """_store/locks.pxd describes the value."""
+    cdef Key value = value_bytes(c.base, item)
+    cdef int64_t token = 0, granted_ms = c.now_ms
+    cdef uint32_t head = min(value.size, <uint32_t>24)
+    memcpy(&token, value.bytes, sizeof(token))
+    reply_array(c, 5 if with_note else 3)
+    reply_bulk(c, name)
+    reply_integer(c, token)
+    reply_integer(c, end_of(item) - c.now_ms)
+    if with_note:
+        if head == 24:
+            memcpy(&granted_ms, value.bytes + 16, sizeof(granted_ms))
+        reply_integer(c, c.now_ms - granted_ms)
+        reply_bulk(c, Key(value.bytes + head, value.size - head))
+
+
 cdef void list_locks(Call* c) noexcept nogil:
-    """_store/locks.pxd describes the keys and values."""
+    cdef bint in_range = c.count == 3
     cdef size_t begin = c.reply.size
-    cdef uint64_t count = 0, token = 0
+    cdef uint64_t count = 0
     cdef const Item* item
-    cdef Key prefix, name
+    cdef char first[1028]
+    cdef Key name = Key(&first[0], 4)
     cdef Cursor at
-    prefix.bytes = b"lock"
-    prefix.size = 4
-    cursor_seek(&at, c.base, c.root.databases[<uint32_t>OWN_DATABASE].keys, prefix)
+    memcpy(&first[0], b"lock", 4)
+    if in_range:
+        name.size += min(c.arguments[1].size, <uint32_t>(sizeof(first) - 4))       # no name is longer
+        memcpy(first + 4, c.arguments[1].bytes, name.size - 4)
+    cursor_seek(&at, c.base, c.root.databases[<uint32_t>OWN_DATABASE].keys, name)
     item = cursor_item(&at)
     while item != NULL:
         name = item_key(item, BY_KEY)
-        if name.size < prefix.size or memcmp(name.bytes, prefix.bytes, prefix.size) != 0:
+        if name.size < 4 or memcmp(name.bytes, first, 4) != 0:
+            break
+        name = Key(name.bytes + 4, name.size - 4)
+        if in_range and is_behind(name, c.arguments[1], c.arguments[2], False):
             break
         if end_of(item) > c.now_ms:
-            name.bytes += prefix.size
-            name.size -= prefix.size
-            memcpy(&token, value_bytes(c.base, item).bytes, sizeof(token))
-            reply_array(c, 3)
-            reply_bulk(c, name)
-            reply_integer(c, <int64_t>token)
-            reply_integer(c, end_of(item) - c.now_ms)
+            reply_lock(c, name, item, in_range)
             count += 1
         cursor_next(&at)
         item = cursor_item(&at)
@@ -428,6 +446,8 @@ declare(b"tenure.call", call, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | F
         b"Runs a request of tenure's own clients.")
 declare(b"tenure.changes", changes, 5, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI | FLAG_DEDUPLICATED, 0, 0, 0, GROUP_SERVER,
         b"7.0.0", b"Returns changes of keys, for tenure's own clients.")
+declare(b"tenure.holders", list_locks, 3, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+        b"Lists locks with their holders.")
 declare(b"tenure.locks", list_locks, 1, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Lists the locks that are held.")
 declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
-from tenure._api.commands import outcome
-from tenure._api.services.background import Background
+from tenure._api.commands import key_bytes, outcome
+from tenure._api.locks.blocks import Caller
+from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
 from tenure._api.services.limits import exact_decision, exact_request
-from tenure._api.services.schedules import Plan
+from tenure._api.services.registry import Services
+from tenure._api.services.schedule_plans import Plan
 from tenure._process.forks import is_uwsgi_master, this_process
 from tenure.config import check_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from datetime import timedelta, tzinfo
+    from datetime import tzinfo
 
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
     from tenure._api.services.limits import Decision, Limiter
     from tenure._api.services.schedules import Schedule
-    from tenure._api.services.store_calls import StoreCalls
+    from tenure.config import Duration
 
 __all__ = ["AsyncServiceCalls", "ServiceCalls"]
 
@@ -33,7 +35,7 @@ class ServiceCalls:
     """A base of `KeyValue`."""
 
     _groups: Groups
-    _background: Background | None = None
+    _background: Services | None = None
     _limiter: Limiter | None = None  # that of `_background`, without a call for each request
 
     def limit(self, key: Key, limit: int, *, per: float, exact: bool = False, timeout: float | None = None) -> Decision:
@@ -65,40 +67,53 @@ class ServiceCalls:
 
     def every(
         self,
-        every: str | timedelta,
+        every: str | Duration,
         *,
         name: str,
         tz: str | tzinfo = "UTC",
         catch_up: bool = True,
         retry: bool = True,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
+        time_limit: Duration | None = None,
+        take_part: bool = True,
     ) -> Callable[[Callable[P, R]], Schedule[P, R]]:
         """Return a decorator that runs a function on a schedule. One of the processes that declare it starts each run.
 
         The function runs in a thread. It takes no argument, or a `Run`.
 
         Args:
-            every: a time of day such as "03:00", an interval, or a cron line.
+            every: a time of day such as "03:00", an interval, a cron line, or a name such as "@daily".
             name: identifies the schedule in the group.
             tz: the time zone of a time of day or a cron line.
             catch_up: whether the latest missed run is started late.
             retry: whether a run is started again if its process dies. Otherwise it is recorded as failed.
             ttl: seconds without contact after which the process of a run counts as dead.
+            time_limit: after this, a run counts as failed and is asked to stop, and the next one may begin.
+            take_part: whether this process may start runs. If not, it can still ask about them, and `start` later.
         """
         self._groups.only("every")
-        plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl)
-        return lambda function: self._services().schedule(plan, function, on_loop=False)
+        plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
+        return lambda function: self._services().schedule(plan, function, on_loop=False, take_part=take_part)
 
-    def settings(self, prefix: Key, model: type[M], *, timeout: float | None = None) -> M:
+    def settings(self, prefix: Key, model: type[M], *, timeout: Duration | None = None, strict: bool = False) -> M:
         """Return a read-only object whose fields follow the keys `prefix + field`.
 
-        `model` is a dataclass or a pydantic model. `copy.copy` of the object is a plain instance that does not change.
+        A value that does not fit is reported, and its field keeps its last valid value or its default. `copy.copy` of
+        the object is a plain instance that does not change. `tenure.feed_of` tells whether the object is current.
+
+        Args:
+            prefix: the beginning of the keys.
+            model: a dataclass or a pydantic model.
+            timeout: how long to wait for the group, before the member's own copy or the defaults are used; None: 2 s.
+            strict: raise instead if the group does not answer or a value does not fit. Later, a bad value then keeps
+                all fields from changing.
 
         Raises:
-            InvalidArgument: the stored values do not fit the model. Later changes that do not fit are only logged.
+            InvalidArgument: a field has neither a default nor a valid value.
+            Timeout: the group does not answer, and this process knows no value for a field without a default.
         """
         self._groups.only("settings")
-        settings: M = self._services().settings(prefix, model, timeout)
+        settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict)
         return settings
 
     def _limiter_of(self, key: Key) -> Limiter | None:
@@ -108,22 +123,23 @@ class ServiceCalls:
         self._limiter = limiter = self._services().limiter.get()
         return limiter
 
-    def _services(self) -> Background:
+    def _services(self) -> Services:
         self._groups.check()
         with this_process().making:
             if self._background is None:
-                self._background = Background(cast("StoreCalls", self))
+                self._background = Services(self._groups, self)
             return self._background
 
-    def _end_services(self, timeout_s: float | None = None) -> None:
+    def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
         """The first step of closing a store."""
         if self._background is not None:
             self._background.close(timeout_s)
+        give_back_all(self._groups.backends, caller, BLOCKS_S if timeout_s is None else min(timeout_s, BLOCKS_S))
 
     async def _end_services_async(self) -> None:
-        """The same, while the event loop lets scheduled coroutines finish."""
-        if self._background is not None:
-            await asyncio.to_thread(self._background.close)
+        """The same, while the event loop lets scheduled coroutines and the blocks of locks finish."""
+        if self._background is not None or has_claims(self._groups.backends):
+            await asyncio.to_thread(self._end_services, None, Caller())
 
 
 class AsyncServiceCalls:
@@ -155,19 +171,30 @@ class AsyncServiceCalls:
 
     def every(
         self,
-        every: str | timedelta,
+        every: str | Duration,
         *,
         name: str,
         tz: str | tzinfo = "UTC",
         catch_up: bool = True,
         retry: bool = True,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
+        time_limit: Duration | None = None,
+        take_part: bool = True,
     ) -> Callable[[Callable[P, R]], Schedule[P, R]]:
         """As `KeyValue.every`, for a coroutine function. It runs on the event loop that is running now."""
         self._store._groups.only("every")
-        plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl)
-        return lambda function: self._store._services().schedule(plan, function, on_loop=True)
+        plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
+        return lambda function: self._store._services().schedule(plan, function, on_loop=True, take_part=take_part)
 
-    async def settings(self, prefix: Key, model: type[M], *, timeout: float | None = None) -> M:  # noqa: ASYNC109
+    async def settings(
+        self,
+        prefix: Key,
+        model: type[M],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+        strict: bool = False,
+    ) -> M:
         """As `KeyValue.settings`. Reading a field needs no `await`."""
-        return await asyncio.to_thread(self._store.settings, prefix, model, timeout=timeout)
+        self._store._groups.only("settings")
+        settings: M = await self._store._services().settings_async(key_bytes(prefix), model, timeout, strict=strict)
+        return settings

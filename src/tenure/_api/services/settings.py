@@ -1,177 +1,448 @@
-"""Settings objects: a thread watches a prefix and builds a new instance of the model after each change.
+"""`Feed`: keeps a settings object current. A task reads the prefix after each change, and has a new instance built.
 
-The thread reads the whole prefix again instead of applying single changes. So every instance shows one state of the
-store, and never half of a transaction. Callers hold a proxy that passes attribute reads on to the newest instance.
+It reads the whole prefix instead of applying single changes. So every instance shows one state of the store, and never
+half of a write. Validators and callbacks are the application's code, and run in other threads than the task.
 """
 
 from __future__ import annotations
 
-import copy
-import dataclasses
+import asyncio
+import contextlib
+import inspect
 import logging
-import threading
-import time
-from typing import TYPE_CHECKING, Any, NoReturn
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from tenure._api import commands
-from tenure._api.services.settings_models import builder_of
+from tenure._api import problems, reads
+from tenure._api.services.settings_models import Builder, Unfit
+from tenure._api.services.settings_proxy import proxy_of, source_of
+from tenure._api.snapshots import span
+from tenure._api.views import ReadView
+from tenure._api.watchers import WHOLE, Subscription
+from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
-from tenure._process.forks import NOWHERE, PerProcess, is_uwsgi_master, this_process
-from tenure.errors import Closed, Compacted, Conflict, InvalidArgument, MemberFailed, TenureError, Timeout
+from tenure._process.forks import NOWHERE, PerProcess, this_process
+from tenure._process.greenlets import note_hub
+from tenure._process.hosts import may_keep_threads
+from tenure._process.signals import is_from_signal_handler
+from tenure.config import as_seconds
+from tenure.errors import (
+    Closed,
+    Compacted,
+    ForkedProcess,
+    InvalidArgument,
+    MemberFailed,
+    NotLeader,
+    Overloaded,
+    TenureError,
+    Timeout,
+)
 
 if TYPE_CHECKING:
-    from tenure._api.services.store_calls import StoreCalls
-    from tenure._process.forks import Mark
+    from collections.abc import Callable, Mapping
 
-__all__ = ["Feed"]
+    from tenure._api.backend import Backend
+    from tenure.config import Duration
+
+__all__ = ["Feed", "Stored", "feed_of"]
 
 logger = logging.getLogger("tenure.settings")
 
+M = TypeVar("M")
+C = TypeVar("C", bound="Callable[[Any, Any], object]")
+
 RETRY_S = 0.05
+ATTEMPT_S = 2.0  # of one read by the task
 CHILD_WAIT_S = 1.0  # the longest that the first read of a field waits in a forked child
-MAX_AGE_S = 0.5  # of the values in uWSGI's master, where the caller reads them again
-WARNING_INTERVAL_S = 60.0
+MAX_AGE_S = 0.5  # of the values where no thread follows them, so that the caller reads them again
+STALE_S = 6.0  # without a sign of the leader, after which the values count as out of date
+OUTAGE = (Timeout, MemberFailed, NotLeader, Overloaded)
 
 
-class Feed:
-    """Keeps an instance of a model current. Any thread.
+class Stored(NamedTuple):
+    """The values below the prefix by field name. `outage` is why they may be old; None if they were read fenced."""
 
-    Attributes:
-        proxy: what `store.settings` returns.
-        current: the newest valid instance.
-        here: the mark of the process whose thread updates `current`.
-    """
+    values: dict[str, bytes]
+    version: int
+    outage: TenureError | None = None
 
-    def __init__(self, store: StoreCalls, prefix: bytes, model: type) -> None:
-        self._store = store
+
+class State(NamedTuple):
+    """What a feed has made of `stored`. `valid` has the values that `instance` was built from."""
+
+    stored: Stored
+    instance: Any
+    valid: Mapping[str, bytes]
+    errors: Mapping[str, str]
+
+
+class Follower:
+    """A feed's tasks in one process. Only the background thread changes it."""
+
+    def __init__(self) -> None:
+        self.task: asyncio.Task[None] | None = None
+        self.telling: asyncio.Task[None] | None = None
+        self.building = asyncio.Lock()
+        self.subscription: Subscription | None = None
+        self.read_at = -math.inf  # when the latest fenced read began
+        self.stale_since: float | None = None  # set once that was reported
+
+
+class Feed(Generic[M]):
+    """How a settings object follows the store; get it as `tenure.feed_of(settings)`. Any thread."""
+
+    def __init__(
+        self, backend: Backend, prefix: bytes, model: type[M], serve_workers: Callable[[], object], *, strict: bool
+    ) -> None:
+        self._backend = backend
         self._prefix = prefix
         self._name = prefix.decode(errors="replace")
-        self._build = builder_of(model)
-        self._starting = PerProcess(threading.Lock)
-        self._values: dict[str, bytes] | None = None
-        self.current: Any = None
-        self.here = NOWHERE
+        self._builder = Builder(model)
+        self._strict = strict
+        self._state = State(Stored({}, 0), None, {}, {})
+        self._told: Any = None  # the instance that the callbacks have seen last
+        self._callbacks: list[Callable[[Any, Any], object]] = []
+        self._follower = PerProcess(Follower)
         self._fresh_until = 0.0
-        self.proxy = proxy_of(self, model)
+        self._serve_workers = serve_workers
+        self.current: Any = None  # these two are for the proxy
+        self.here = NOWHERE  # the mark of the process in which a task follows the store
+        self._proxy: M = proxy_of(self, model)
 
-    def start(self, timeout_s: float | None = None) -> None:
-        """Read the settings and start this process's thread, unless that is done."""
-        if self.here[0]:
-            return
-        values, version = self._read(timeout_s)  # before the lock, so that each caller waits by its own timeout
-        with self._starting.get():
-            if not self.here[0]:
-                self._publish(values)
-                self._follow_from(version)
+    # ------------------------------------------------------------------------------------------------------- for users
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the settings follow the group. It turns false a few seconds after contact was lost."""
+        if not self.here[0]:
+            self.resume()
+        return self._is_current(self._follower.get())
+
+    @property
+    def errors(self) -> dict[str, str]:
+        """Why stored values were rejected, by the name of their field."""
+        if not self.here[0]:
+            self.resume()
+        return dict(self._state.errors)
+
+    def wait(self, timeout: Duration | None = None) -> bool:
+        """Wait until the settings show every acknowledged write. Returns False if `timeout` has passed first."""
+        self._backend.attach()
+        with contextlib.suppress(Overdue):
+            background().run(self._catch_up, math.inf if timeout is None else as_seconds("timeout", timeout))
+            return True
+        return False
+
+    async def wait_async(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+        """`wait` for asyncio."""
+        self._backend.attach()
+        with contextlib.suppress(Overdue):
+            await background().run_async(
+                self._catch_up, math.inf if timeout is None else as_seconds("timeout", timeout)
+            )
+            return True
+        return False
+
+    def on_change(self, callback: C) -> C:
+        """Have `callback(before, after)` called with two instances of the model after each change. Returns it.
+
+        Callbacks run one after the other in a thread of their own, and changes that arrive meanwhile count as one. A
+        coroutine function runs on the event loop that is running now, or else on a new one.
+        """
+        try:
+            inspect.signature(callback).bind(None, None)
+        except TypeError:
+            raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
+        except ValueError:  # it is compiled, and has no signature
+            pass
+        note_hub()
+        self._serve_workers()
+        if not self.here[0]:
+            self.resume()
+        self._callbacks.append(partial(call_back, callback, asyncio._get_running_loop()))
+        return callback
+
+    def __repr__(self) -> str:
+        return f"<Feed of the settings below {self._name!r}>"
+
+    # --------------------------------------------------------------------------------------------------- the beginning
+
+    async def _read_first(self, limit_s: float | None, *, is_final: bool) -> Stored:
+        """Without an answer in time, return the member's own copy. If that will not do, go on unless `is_final`."""
+        try:
+            return await self._read(limit_s)
+        except OUTAGE as error:
+            own = self._own_copy() or Stored({}, 0)
+            if not self._strict and self._builder.required <= own.values.keys():
+                return own._replace(outage=error)
+            if is_final:
+                raise
+        return await self._read(None)
+
+    def _begin(self, stored: Stored) -> None:
+        """Build the first instance in the caller's thread, which may be importing a module that a validator needs."""
+        try:
+            state = self._next_state(stored, None)
+        except Unfit as unfit:
+            raise InvalidArgument(f"the settings below {self._name!r} are invalid: {unfit}", field="model") from unfit
+        self._state = state
+        self.current = self._told = state.instance
+        self._fresh_until = now_s() + MAX_AGE_S
+        if stored.outage is None:
+            self._follower.get().read_at = now_s()
+
+    def _start(self) -> None:
+        """Report how the beginning went, and follow the store."""
+        state = self._state
+        if state.stored.outage is not None:
+            source = "this member's own copy" if state.stored.values else "their defaults"
+            self._report_stale(
+                self._follower.get(), f"{state.stored.outage}. Until the group answers, they have {source}"
+            )
+        self._report_errors({}, state)
+        self._follow_here()
+
+    def _has_callbacks(self) -> bool:
+        return bool(self._callbacks)
+
+    def _follow_here(self) -> None:
+        if may_keep_threads():
+            background().post(self._spawn)
+            background().need(self)
+            self.here = this_process().here
 
     def resume(self) -> None:
-        """`start` in a process that has no thread for it. While the group does not answer, the former values stay."""
-        if is_uwsgi_master() and now_s() < self._fresh_until:
-            return
-        try:
-            self.start(CHILD_WAIT_S)
-        except (Timeout, Closed, MemberFailed):
-            with self._starting.get():
-                if not self.here[0]:
-                    self._follow_from(None)
-
-    def _follow_from(self, version: int | None) -> None:
-        if is_uwsgi_master():
+        """Read the settings in a process in which no task follows them. Without an answer, the values stay."""
+        if now_s() >= self._fresh_until or may_keep_threads():
+            self.refresh(CHILD_WAIT_S)
             self._fresh_until = now_s() + MAX_AGE_S
-            return
-        here = this_process().here
-        threading.Thread(target=self._follow, args=(version, here), name="tenure-settings", daemon=True).start()
-        self.here = here
+            with contextlib.suppress(RuntimeError):  # no thread can be started; the next read tries again
+                self._follow_here()
 
-    def _read(self, timeout_s: float | None) -> tuple[dict[str, bytes], int]:
-        deadline, skip = commands.deadline_of(timeout_s), len(self._prefix)
+    # ---------------------------------------------------------------------------------------------- after an own write
+
+    def follows(self, key: bytes) -> bool:
+        """Whether a change of this key matters."""
+        names = self._builder.names
+        return key.startswith(self._prefix) and (names is None or self._field_of(key) in names)
+
+    def refresh(self, limit_s: float) -> bool:
+        """Like `wait`, but it raises no error of its own."""
+        try:
+            return self.wait(limit_s)
+        except (TenureError, RuntimeError) as error:
+            if is_from_signal_handler(error):
+                raise
+            return False
+
+    async def refresh_async(self, limit_s: float) -> bool:
+        """See `refresh`."""
+        try:
+            return await self.wait_async(limit_s)
+        except (TenureError, RuntimeError):
+            return False
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    def _spawn(self) -> None:
+        follower = self._follower.get()
+        if follower.task is None:
+            follower.task = background().spawn(self._follow(follower))
+
+    async def _follow(self, follower: Follower) -> None:
         while True:
             try:
-                with self._store.snapshot(timeout=commands.left_of(deadline)) as state:
-                    values = {key[skip:].decode(errors="replace"): value for key, value in state.items(self._prefix)}
-                    return values, state.version
-            except Conflict:  # over a connection, a key changed between two pages
-                continue
-
-    def _publish(self, values: dict[str, bytes]) -> None:
-        if values == self._values:
-            return
-        try:
-            self.current = self._build(values)
-        except Exception as error:  # the model's own validation may raise anything
-            problem = f"the settings below {self._name!r} are invalid: {error}"
-            if self.current is None:
-                raise InvalidArgument(problem, field="model") from error
-            logger.error("%s; the last valid settings stay in use", problem)
-        self._values = values
-
-    def _reload(self) -> int:
-        values, version = self._read(None)
-        self._publish(values)
-        return version
-
-    def _follow(self, version: int | None, here: Mark) -> None:
-        """`version` is the state that `current` shows; None if that has to be read first."""
-        quiet_until = 0.0
-        while here[0]:  # under gevent, a thread survives a fork
-            try:
-                if version is None:
-                    version = self._reload()
-                for change in self._store.watch(self._prefix, after=version):
-                    if not here[0]:
-                        return
-                    if change.version > version:
-                        version = self._reload()
+                await self._follow_changes(follower, await self._load())
             except Compacted:
                 pass
-            except Exception as error:  # also `Closed`, with which a watch of a shared store ends in a long takeover
-                if self._store_is_closed():
+            except Exception as error:  # noqa: BLE001 - also `Closed`, with which a watch ends when a member fails
+                if self._is_closed():
                     return
-                if time.monotonic() >= quiet_until:
-                    unexpected = not isinstance(error, TenureError)
-                    logger.warning(
-                        "the settings below %r may be out of date: %s", self._name, error, exc_info=unexpected
-                    )
-                    quiet_until = time.monotonic() + WARNING_INTERVAL_S
-                time.sleep(RETRY_S)
-            version = None
+                if not isinstance(error, Timeout) or not self._is_current(follower):
+                    self._report_stale(follower, str(error), unexpected=error)
+                if isinstance(error, ForkedProcess):
+                    return
+                with contextlib.suppress(TenureError, RuntimeError):  # it may have applied more of its log
+                    if (own := self._own_copy()) is not None:
+                        await self._publish(own)
+                await asyncio.sleep(RETRY_S if isinstance(error, Timeout) else 10 * RETRY_S)
 
-    def _store_is_closed(self) -> bool:
+    async def _follow_changes(self, follower: Follower, version: int) -> None:
+        follower.subscription = subscription = Subscription(self._backend, self._prefix, (version, WHOLE))
         try:
-            self._store._groups.check()
+            subscription.catch_up()
+            while subscription.error is None:
+                if not subscription.has_news():
+                    await wait_for_news(subscription)
+                changes = [subscription.queue.popleft() for _ in range(len(subscription.queue))]
+                needed = max((change.version for change in changes if self.follows(change.key)), default=0)
+                if needed > self._state.stored.version:
+                    own = self._own_copy()
+                    await (self._publish(own) if own is not None and own.version >= needed else self._load())
+                if self._is_current(follower):
+                    self._report_current(follower)
+                else:
+                    self._report_stale(follower, f"the leader has not been heard for {STALE_S:.0f} s")
+            raise subscription.error
+        finally:
+            follower.subscription = None
+            subscription.close()
+
+    async def _catch_up(self) -> None:
+        while True:
+            try:
+                await self._load()
+                return
+            except OUTAGE:
+                await asyncio.sleep(RETRY_S)
+
+    async def _load(self) -> int:
+        """Show a state that has every acknowledged write. Returns its version."""
+        began, before = now_s(), self._state
+        stored = await self._read(ATTEMPT_S if self._state.stored.outage else None)
+        await self._publish(stored, is_restored=stored.version < before.stored.version)
+        follower = self._follower.get()
+        follower.read_at = max(follower.read_at, began)
+        self._report_current(follower)
+        return stored.version
+
+    async def _read(self, limit_s: float | None) -> Stored:
+        return self._stored(*await reads.range_async(self._backend, *span(self._prefix, None, None), limit_s))
+
+    def _own_copy(self) -> Stored | None:
+        if (state := reads.state_now(self._backend, fenced=False)) is None:
+            return None
+        return self._stored(dict(ReadView(state).items(*span(self._prefix, None, None))), state.version)
+
+    def _stored(self, pairs: Mapping[bytes, bytes], version: int) -> Stored:
+        return Stored({self._field_of(key): value for key, value in pairs.items() if self.follows(key)}, version)
+
+    def _field_of(self, key: bytes) -> str:
+        return key[len(self._prefix) :].decode(errors="replace")
+
+    async def _publish(self, stored: Stored, *, is_restored: bool = False) -> None:
+        """Reads may end out of order, so only a restore takes the settings back to an earlier version."""
+        follower = self._follower.get()
+        async with follower.building:
+            before = self._state
+            if stored.version < before.stored.version and not is_restored:
+                return
+            if stored.values == before.stored.values:
+                self._state = before._replace(stored=stored)
+                return
+            self._state = state = await background().aside(self._next_state, stored, before)
+            self.current = state.instance
+        self._report_errors(before.errors, state, before.stored.values)
+        if not self._callbacks:
+            self._told = self.current
+        elif follower.telling is None or follower.telling.done():
+            follower.telling = background().spawn(self._tell())
+
+    def _next_state(self, stored: Stored, before: State | None) -> State:
+        """It runs the model's validators. Only without a state `before`, it raises `Unfit`."""
+        builder, valid = self._builder, {} if before is None else before.valid
+        try:
+            if self._strict:
+                return State(stored, builder.build(stored.values), stored.values, {})
+            instance, accepted, errors = builder.build_leniently(stored.values, valid)
+            return State(stored, before.instance if before and accepted == valid else instance, accepted, errors)
+        except Unfit as unfit:
+            if before is not None:
+                instance = before.instance
+            elif self._strict:
+                raise
+            else:
+                valid = {name: value for name, value in stored.values.items() if name in builder.required}
+                try:
+                    instance = builder.build(valid)
+                except Unfit:
+                    raise unfit from None
+            changed = {name for name in {*stored.values, *valid} if stored.values.get(name) != valid.get(name)}
+            whole = f"it changes only together with the other fields, and they do not fit: {unfit}"
+            return State(stored, instance, valid, dict.fromkeys(sorted(changed), whole) | unfit.fields)
+
+    async def _tell(self) -> None:
+        while (after := self.current) is not self._told:
+            try:
+                await background().hosted("tenure-settings", partial(self._call_back, self._told, after))
+            except RuntimeError:  # no thread can be started
+                await asyncio.sleep(1)
+            else:
+                self._told = after
+
+    def _call_back(self, before: Any, after: Any) -> None:
+        for callback in self._callbacks.copy():
+            try:
+                if before != after:
+                    callback(before, after)
+            except BaseException:  # `sys.exit()` in one must not keep the others from running
+                logger.exception("a callback for the settings below %r has failed", self._name)
+
+    # ------------------------------------------------------------------------------------------------------- reporting
+
+    def _is_current(self, follower: Follower) -> bool:
+        subscription = follower.subscription
+        watchers = None if subscription is None else subscription.watchers
+        heard_at = max(follower.read_at, -math.inf if watchers is None else watchers.confirmed_at)
+        return now_s() - heard_at < STALE_S and not self._is_closed()
+
+    def _is_closed(self) -> bool:
+        try:
+            self._backend.check()
         except Closed:
             return True
         return False
 
+    def _report_stale(self, follower: Follower, cause: str, unexpected: Exception | None = None) -> None:
+        if follower.stale_since is None:
+            follower.stale_since = now_s()
+            message = f"the settings below {self._name!r} may be out of date: {cause}"
+            trace = None if isinstance(unexpected, TenureError) else unexpected
+            problems.log(logger, logging.WARNING, "%s", message, exc_info=trace)
+            problems.report(self._backend, "settings_stale", self._prefix, message, lasting=True)
 
-def proxy_of(feed: Feed, model: type) -> Any:
-    """An object that stands for the newest instance. `feed` is in a closure, so no name collides with a field."""
+    def _report_current(self, follower: Follower) -> None:
+        """During an outage no notice reaches the group, so one says afterwards what has happened."""
+        if follower.stale_since is not None:
+            lasted_s, follower.stale_since = now_s() - follower.stale_since, None
+            message = f"the settings below {self._name!r} are current again, after {lasted_s:.1f} s"
+            problems.log(logger, logging.INFO, "%s", message)
+            problems.resolve(self._backend, "settings_stale", self._prefix)
+            if lasted_s > STALE_S:
+                problems.report(self._backend, "settings_stale", self._prefix, message, lasting=False)
 
-    def current() -> Any:
-        feed.resume()
-        return feed.current
+    def _report_errors(
+        self, before: Mapping[str, str], state: State, values: Mapping[str, bytes] | None = None
+    ) -> None:
+        for name in before.keys() - state.errors.keys():
+            problems.resolve(self._backend, "setting_invalid", self._prefix + name.encode())
+        for name, error in state.errors.items():
+            if values is None or before.get(name) != error or values.get(name) != state.stored.values.get(name):
+                kept = "its last valid value" if name in state.valid else "its default"
+                message = f"the setting {self._name + name!r} is invalid, and its field keeps {kept}: {error}"
+                problems.log(logger, logging.ERROR, "%s", message)
+                problems.report(self._backend, "setting_invalid", self._prefix + name.encode(), message, lasting=True)
 
-    class Settings:
-        __slots__ = ()
-        __hash__ = None  # type: ignore[assignment]
 
-        def __getattribute__(self, name: str) -> Any:
-            if not feed.here[0]:
-                feed.resume()
-            return getattr(feed.current, name)
+async def wait_for_news(subscription: Subscription) -> None:
+    """One timer, where a bell's own time limit would wake the thread twice a second."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(ATTEMPT_S):
+            await subscription.bell.wait_for_async(subscription.has_news)
 
-        def __setattr__(self, name: str, value: object) -> NoReturn:
-            raise AttributeError(f"settings are read-only: to change {name!r}, write its key with store.json")
 
-        def __copy__(self) -> Any:
-            return copy.copy(current())
+def call_back(callback: Callable[[Any, Any], Any], loop: asyncio.AbstractEventLoop | None, *instances: Any) -> None:
+    if inspect.iscoroutine(result := callback(*instances)):
+        if loop is None or not loop.is_running():
+            asyncio.run(result)
+        else:
+            asyncio.run_coroutine_threadsafe(result, loop).result()
 
-        def __eq__(self, other: object) -> bool:
-            return other is self or bool(current() == other)
 
-        def __repr__(self) -> str:
-            return repr(current())
-
-    if dataclasses.is_dataclass(model):  # `asdict` and `replace` look at the type, and not at `__class__`
-        Settings.__dataclass_fields__ = model.__dataclass_fields__  # type: ignore[attr-defined]
-    return Settings()
+def feed_of(settings: M) -> Feed[M]:
+    """Return the feed of an object that `store.settings` has returned. The object itself has only the model's names."""
+    feed = source_of(settings)
+    if not isinstance(feed, Feed):
+        raise InvalidArgument("settings: expected what `store.settings` returns, and not a copy", field="settings")
+    return feed

@@ -15,53 +15,132 @@ from functools import partial
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
 
+from tenure._process.signals import is_from_signal_handler
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-__all__ = ["builder_of"]
+__all__ = ["Builder", "Unfit"]
 
 Converter: TypeAlias = "Callable[[Any], Any]"  # from parsed JSON to a field's type; raises ValueError
 
 COLLECTIONS = {list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Sequence: tuple}
 
 
-def builder_of(model: object) -> Callable[[Mapping[str, bytes]], Any]:
-    """A function that makes a `model` from stored values by field name. It raises ValueError if they do not fit."""
-    if isinstance(model, type) and hasattr(model, "__pydantic_validator__"):
-        from pydantic import TypeAdapter
+class Unfit(ValueError):
+    """Values do not fit the model.
 
-        return partial(build_pydantic, TypeAdapter(model).validate_json)
-    if isinstance(model, type) and dataclasses.is_dataclass(model):
-        converters = {name: partial(from_stored, convert) for name, convert in field_converters(model, ()).items()}
-        return partial(build_dataclass, model, converters)
-    raise InvalidArgument("model: expected a class that is a dataclass or a model of pydantic 2", field="model")
+    Attributes:
+        fields: what is wrong, by the name of each field that is to blame. Empty if only the whole is wrong.
+    """
+
+    def __init__(self, fields: dict[str, str], whole: str = "") -> None:
+        super().__init__("; ".join([*(f"{name}: {text}" for name, text in fields.items()), *filter(None, [whole])]))
+        self.fields = fields
+
+
+class Builder:
+    """Makes instances of a model from stored values by field name.
+
+    Attributes:
+        names: the names of the keys that matter; None: all do.
+        required: the names of the fields without a default.
+    """
+
+    def __init__(self, model: object) -> None:
+        self.names: frozenset[str] | None
+        self._build: Callable[[Mapping[str, bytes]], Any]
+        if isinstance(model, type) and hasattr(model, "__pydantic_validator__"):
+            from pydantic import TypeAdapter
+
+            self._build = partial(build_pydantic, TypeAdapter(model).validate_json)
+            self.names = None  # aliases and validators may use any key
+            fields = getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})
+            self.required = frozenset(one.alias or name for name, one in fields.items() if one.is_required())
+        elif isinstance(model, type) and dataclasses.is_dataclass(model):
+            converters = {name: partial(from_stored, convert) for name, convert in field_converters(model, ()).items()}
+            self._build = partial(build_dataclass, model, converters)
+            self.names = frozenset(converters)
+            self.required = frozenset(one.name for one in dataclasses.fields(model) if is_required(one))
+        else:
+            raise InvalidArgument("model: expected a class that is a dataclass or a model of pydantic 2", field="model")
+
+    def build(self, values: Mapping[str, bytes]) -> Any:
+        """Return an instance, or raise `Unfit`."""
+        try:
+            return self._build(values)
+        except Unfit:
+            raise
+        except Exception as error:  # the model's own validation may raise anything
+            if is_from_signal_handler(error):
+                raise
+            raise Unfit({}, str(error) or type(error).__name__) from error
+
+    def build_leniently(
+        self, stored: Mapping[str, bytes], valid: Mapping[str, bytes]
+    ) -> tuple[Any, dict[str, bytes], dict[str, str]]:
+        """Build an instance in which each bad value is replaced by its `valid` one, or else by the default.
+
+        Returns the instance, the values that it has, and what is wrong with the others. Raises `Unfit` if that fails.
+        """
+        values = dict(stored)
+        errors: dict[str, str] = {}
+        while True:
+            try:
+                return self.build(values), values, errors
+            except Unfit as unfit:
+                if not unfit.fields or errors.keys() & unfit.fields.keys():
+                    raise Unfit(unfit.fields | errors, "" if unfit.fields else str(unfit)) from unfit
+                errors |= unfit.fields
+                values = {name: value for name, value in values.items() if name not in errors}
+                values |= {name: valid[name] for name in errors if name in valid}
 
 
 def parsed(value: bytes) -> Any:
     """A stored value as JSON, or else as text."""
     try:
         return json.loads(value)
-    except ValueError:
-        return value.decode("utf-8-sig", "replace")
+    except (ValueError, RecursionError):
+        return as_text(value)
+
+
+def as_text(value: bytes) -> str:
+    return value.decode("utf-8-sig", "replace")
 
 
 def build_pydantic(validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
     """Validate as JSON, in which even strict models accept dates and sets."""
     from pydantic import ValidationError
 
-    fields = {name: parsed(value) for name, value in values.items()}
+    fields = {name: parsed_for_pydantic(value) for name, value in values.items()}
+    first: dict[str, str] = {}
+    while True:
+        try:
+            return validate_json(json.dumps(fields))
+        except ValidationError as error:
+            problems = error.errors()
+        wrong = {
+            str(one["loc"][0]): ": ".join([*map(str, one["loc"][1:]), one["msg"]]) for one in problems if one["loc"]
+        }
+        first = wrong | first
+        as_texts = {name: as_text(values[name]) for name in wrong if not isinstance(fields.get(name, ""), str)}
+        if not as_texts:
+            raise Unfit(
+                {name: first[name] for name in wrong}, "; ".join(one["msg"] for one in problems if not one["loc"])
+            )
+        fields |= as_texts
+
+
+def parsed_for_pydantic(value: bytes) -> Any:
+    """Pydantic's parser refuses some JSON that Python's accepts, and would not say which field has it."""
+    from pydantic_core import from_json
+
     try:
-        return validate_json(json.dumps(fields))
-    except ValidationError as error:
-        problems = error.errors()
-    for name in values.keys() & {str(one["loc"][0]) for one in problems if one["loc"]}:
-        if not isinstance(fields[name], str):
-            fields[name] = values[name].decode("utf-8-sig", "replace")
-    with contextlib.suppress(ValidationError):
-        return validate_json(json.dumps(fields))
-    raise ValueError("; ".join(": ".join([*map(str, one["loc"]), one["msg"]]) for one in problems))
+        from_json(json.dumps([found := parsed(value)]))
+    except (ValueError, RecursionError):
+        return as_text(value)
+    return found
 
 
 def from_stored(convert: Converter, value: bytes) -> Any:
@@ -77,16 +156,22 @@ def from_stored(convert: Converter, value: bytes) -> Any:
 def build_dataclass(model: type, converters: Mapping[str, Converter], values: Any) -> Any:
     """Unknown names are ignored: during a deployment, they belong to the next version of the model."""
     expect(dict, values)
-    arguments = {}
+    arguments, wrong = {}, {}
     for field in dataclasses.fields(model):
         if field.init and field.name in values:
             try:
                 arguments[field.name] = converters[field.name](values[field.name])
-            except ValueError as error:
-                raise ValueError(f"{field.name}: {error}") from None
-        elif field.init and field.default is field.default_factory is dataclasses.MISSING:
-            raise ValueError(f"{field.name}: it is missing and has no default")
+            except (ValueError, OverflowError) as error:
+                wrong[field.name] = str(error)
+        elif is_required(field):
+            wrong[field.name] = "it is missing and has no default"
+    if wrong:
+        raise Unfit(wrong)
     return model(**arguments)
+
+
+def is_required(field: dataclasses.Field[Any]) -> bool:
+    return field.init and field.default is field.default_factory is dataclasses.MISSING
 
 
 def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converter]:

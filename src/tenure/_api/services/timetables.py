@@ -14,7 +14,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Timetable", "date_of", "latest_due", "timetable_of", "zone_of"]
+__all__ = ["Timetable", "date_of", "description_of", "latest_due", "timetable_of", "zone_of"]
 
 Timetable: TypeAlias = "Callable[[int], int]"  # returns the first due instant after the given one
 
@@ -22,6 +22,23 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
 SHORTEST = timedelta(seconds=0.1)
 TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
+LONGEST_S = 1e10
+HOUR_MS = 3_600_000
+NAMED = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+BEGINNINGS: dict[str, Callable[[datetime], bool]] = {
+    NAMED["@daily"]: lambda day: True,
+    NAMED["@weekly"]: lambda day: day.isoweekday() == 7,
+    NAMED["@monthly"]: lambda day: day.day == 1,
+    NAMED["@yearly"]: lambda day: day.day == day.month == 1,
+}
 
 
 def date_of(instant: int, zone: tzinfo) -> datetime:
@@ -50,8 +67,24 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
         ) from None
 
 
+def spelled_out(every: object) -> object:
+    """Turn seconds into an interval, and a name like "@daily" into its cron line."""
+    if isinstance(every, int | float) and not isinstance(every, bool) and 0 <= every < LONGEST_S:
+        return timedelta(seconds=every)
+    return NAMED.get(every.strip().lower(), every) if isinstance(every, str) else every
+
+
+def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
+    """How a record names a timetable and its zone. An interval has none."""
+    if isinstance(every := spelled_out(every), timedelta):
+        return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
+    name = str(zone)
+    return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name  # an address differs
+
+
 def timetable_of(every: object, zone: tzinfo) -> Timetable:
     """The timetable that the argument `every` describes."""
+    every = spelled_out(every)
     if isinstance(every, timedelta):
         if every < SHORTEST:
             raise InvalidArgument(f"every: an interval is at least {SHORTEST.total_seconds()} s", field="every")
@@ -60,11 +93,17 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
     if isinstance(every, str):
         if found := TIME_OF_DAY.fullmatch(every):
             return partial(next_daily, time(int(found[1]), int(found[2]), int(found[3] or 0)), zone)
+        if every == NAMED["@hourly"]:
+            return partial(next_hour, zone)
+        if every in BEGINNINGS:
+            return partial(next_beginning, BEGINNINGS[every], zone)
         if len(every.split()) == 5:
             next_by_cron(every, zone, 0)  # raises now, and not in the schedule's thread
             return partial(next_by_cron, every, zone)
     raise InvalidArgument(
-        f'every: expected a time like "03:00", a timedelta, or a cron line of five fields, not {every!r}', field="every"
+        f'every: expected a time like "03:00", an interval, a cron line of five fields, or one of {", ".join(NAMED)}, '
+        f"not {every!r}",
+        field="every",
     )
 
 
@@ -73,6 +112,19 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
     today = date_of(after, zone).date()
     instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
     return next(instant for instant in instants if instant > after)
+
+
+def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
+    """The next midnight of a wanted day. Unlike other cron lines, these need no package."""
+    while not is_wanted(date_of(after := next_daily(time(), zone, after), zone)):
+        pass
+    return after
+
+
+def next_hour(zone: tzinfo, after: int) -> int:
+    """The next full hour of a zone, which may differ from UTC by half an hour."""
+    offset = (date_of(after, zone).utcoffset() or timedelta()) // MILLISECOND
+    return ((after + offset) // HOUR_MS + 1) * HOUR_MS - offset
 
 
 def next_by_cron(line: str, zone: tzinfo, after: int) -> int:

@@ -20,6 +20,7 @@ import time
 import weakref
 from typing import TYPE_CHECKING
 
+from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
 from tenure.config import check_seconds
@@ -275,6 +276,7 @@ class Lifecycle:
 
 def close_what_is_open() -> None:
     """Close all engines at exit, in parallel, so that exiting takes only as long as the slowest."""
+    ending.finish()
     with open_ones_lock.get():
         left = list(open_ones.get())
     for one in left:

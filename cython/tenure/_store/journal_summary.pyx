@@ -1,0 +1,82 @@
+"""Writes and reads the summaries of large entries. Pure."""
+
+from libc.stdint cimport uint8_t, uint32_t
+from libc.string cimport memcpy, memset
+
+from tenure._store.changes cimport (
+    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING,
+    EFFECT_SWAP, Change, take_change,
+)
+from tenure._store.codec cimport Reader, take_bytes
+from tenure._store.node cimport OWN_DATABASE
+from tenure._store.tree cimport key_compare
+
+cdef enum:
+    LONGEST = 127               # its length takes one byte
+    RECENT = 256                # keys of one byte never collide, so their summary always fits
+
+cdef struct Writer:
+    char* into
+    uint64_t size
+    uint32_t length
+    bint full
+    Key recent[RECENT]          # by a hash, so that most repetitions are left out
+
+
+cdef void add(Writer* w, uint32_t database, Key key) noexcept nogil:
+    cdef uint8_t slot = 0
+    cdef uint32_t i
+    key.size = min(key.size, w.length)
+    for i in range(key.size):
+        slot = <uint8_t>(slot * 31 + <uint8_t>key.bytes[i])
+    if database == OWN_DATABASE or (w.recent[slot].bytes != NULL and key_compare(w.recent[slot], key) == 0):
+        return
+    w.recent[slot] = key
+    w.full = w.full or w.size + 1 + key.size > SUMMARY_BYTES
+    if not w.full:
+        w.into[w.size] = <char>key.size
+        memcpy(w.into + w.size + 1, key.bytes, key.size)
+        w.size += 1 + key.size
+
+
+cdef bint add_all(Writer* w, Reader r) noexcept nogil:
+    """False: no list of keys describes the entry."""
+    cdef Change c
+    memset(&c, 0, sizeof(c))
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end and not w.full:
+        take_change(&r, &c)
+        if r.bad or c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
+            return False
+        if c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
+            add(w, c.other, c.second)
+        if c.kind in (EFFECT_MOVE, EFFECT_STRING, EFFECT_DROP, EFFECT_SPLICE, EFFECT_END):
+            add(w, c.database, c.key)
+    return True
+
+
+cdef uint64_t summarise(const char* entry, uint64_t size, char* into) noexcept nogil:
+    cdef uint32_t length = LONGEST
+    cdef Writer w
+    while length:
+        memset(&w, 0, sizeof(w))
+        w.into, w.size, w.length = into, 2, length
+        into[0], into[1] = <char>SUMMARY, <char>length
+        if not add_all(&w, Reader(entry + 1, entry + size, False)):
+            return 0
+        if not w.full:
+            return w.size
+        length //= 2
+    return 0
+
+
+cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil:
+    cdef Reader r = Reader(summary + 2, summary + size, False)
+    cdef uint32_t length = <uint8_t>summary[1]
+    cdef Key key
+    first.size = min(first.size, length)        # a key that was cut may continue in any way
+    while r.at < r.end:
+        key = take_bytes(&r)
+        if r.bad or (key_compare(key, first) >= 0 and (end.bytes == NULL or key_compare(key, end) < 0)):
+            return True
+    return False

@@ -1,0 +1,70 @@
+"""Who holds a lock. A holder sends a note with its process id and its machine's name, and the group keeps it."""
+
+from __future__ import annotations
+
+import os
+import socket
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple
+
+from tenure._process.forks import PerProcess
+
+__all__ = ["MAX_NOTE", "Held", "LockOwner", "held_from", "holders_command", "own_note", "owner_from"]
+
+MAX_NOTE = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class LockOwner:
+    """The process that holds a lock. Only its token is known if it or the leader runs a release up to 3757888.
+
+    Attributes:
+        token: its fencing token.
+        host: the name of its machine.
+        pid: its process id there.
+        since: when it got the lock, by the clock of the process that asks.
+    """
+
+    token: int
+    host: str | None
+    pid: int | None
+    since: datetime | None
+
+
+class Held(NamedTuple):
+    """An element of the reply to `TENURE.HOLDERS`. `remark` is what the note has after its first line."""
+
+    name: bytes
+    token: int
+    left_s: float
+    age_s: float
+    host: str | None
+    pid: int | None
+    remark: str
+
+
+def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
+    """The query for the locks with first <= name < end. An empty `end` is no bound."""
+    return [b"TENURE.HOLDERS", first, end]
+
+
+def held_from(element: list[Any]) -> Held:
+    """Interpret an element of the reply. Any client may have written the note."""
+    name, token, left_ms, age_ms, note = element
+    line, _, remark = note.partition(b"\n")
+    pid, _, host = line.partition(b"@")
+    machine, process = (host.decode(errors="replace"), int(pid)) if pid.isdigit() else (None, None)
+    return Held(name, token, left_ms / 1000, age_ms / 1000, machine, process, remark.decode(errors="replace"))
+
+
+def owner_from(reply: list[Any]) -> LockOwner | None:
+    """Interpret the reply about one name."""
+    if not reply:
+        return None
+    held = held_from(reply[0])
+    since = None if held.pid is None else datetime.now(UTC) - timedelta(seconds=held.age_s)
+    return LockOwner(held.token, held.host, held.pid, since)
+
+
+own_note = PerProcess(lambda: b"%d@%b" % (os.getpid(), socket.gethostname().encode(errors="replace"))).get

@@ -1,0 +1,273 @@
+"""`Claim`: one attempt to hold a lock, with its requests to the leader, and until when it is certainly held."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import secrets
+from typing import TYPE_CHECKING, Literal, TypeAlias
+
+from tenure._api import problems
+from tenure._api.codec import locks
+from tenure._api.commands import duration_ms
+from tenure._api.holders import own_note
+from tenure._process.clock import now_s
+from tenure._process.forks import this_process
+from tenure._process.waiting import Bell, Flag
+from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from tenure._api.backend import Backend
+    from tenure._api.locks.blocks import Block
+    from tenure.config import Duration
+
+__all__ = ["ROLE", "AsyncLoss", "Claim", "Loss", "Terms", "logger"]
+
+logger = logging.getLogger("tenure.locks")
+
+ROLE = b"\0role:"  # keeps roles separate from the names of locks
+CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
+RENEWALS = 6  # within that time
+MAX_NAME = 1000
+GRACE_S = 1.0  # for the group's answer, after the wait for another holder has ended
+STEP_S = 0.25  # between two readings of the clock, because timeouts ignore a suspend
+
+# Requests with their time limits. Each is answered by the group's answer, or by the error of sending it.
+Steps: TypeAlias = "Generator[tuple[bytes, float | None], bytes | TenureError, None]"
+
+
+class Terms:
+    """The checked arguments of a lock.
+
+    Attributes:
+        bell: rung when one of its claims is lost or has ended.
+    """
+
+    __slots__ = ("backend", "bell", "certain_s", "name", "pause_s", "ttl_ms")
+
+    def __init__(self, backend: Backend, name: bytes, ttl: Duration) -> None:
+        if len(name) > MAX_NAME:
+            raise InvalidArgument(f"name: a lock's name has at most {MAX_NAME} bytes", field="name")
+        self.backend = backend
+        self.name = name
+        self.ttl_ms = duration_ms("ttl", ttl)
+        self.certain_s = self.ttl_ms / 1000 * CERTAIN
+        self.pause_s = self.certain_s / RENEWALS
+        self.bell = Bell()
+
+    def __str__(self) -> str:
+        kind = "role" if self.name.startswith(ROLE) else "lock"
+        return f"the {kind} {self.name.removeprefix(ROLE).decode(errors='replace')!r}"
+
+    def held(self) -> LockHeld:
+        """The error for a caller that did not get it."""
+        return LockHeld(f"another client has {self}: try again later, or pass a longer `timeout`")
+
+
+class Claim:
+    """Its caller takes and ends it, and the background thread renews it in between.
+
+    Attributes:
+        block: the code that holds it or waits for it.
+        token: higher than that of every earlier holder.
+        until: the instant until which it is certainly held; 0 before it is granted and after its end.
+        renew_at: when it is renewed next.
+        may_be_held: whether the group may have it as the holder or in the queue.
+        is_unwanted: whether its store is closing.
+        was_warned: whether its own holder has asked for it again.
+        successor: has the next claim of the same lock object, under the key None.
+    """
+
+    def __init__(self, terms: Terms, block: Block) -> None:
+        self.terms = terms
+        self.block = block
+        self.here = this_process().here
+        self.holder = secrets.randbits(64)
+        self.token = 0
+        self.until = 0.0
+        self.renew_at = math.inf
+        self.may_be_held = True
+        self.is_unwanted = False
+        self.was_warned = False
+        self.successor: dict[None, Claim] = {}
+        self._lost = False
+        self._unreported = {None: True}
+
+    def request(self, kind: int, wait_ms: int = 0, note: bytes = b"") -> bytes:
+        """Build a request for this lock."""
+        return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
+
+    # ---------------------------------------------------------------------------------------------------------- taking
+
+    def take(self, deadline: float) -> None:
+        """Get it, or raise `LockHeld` if another client still has it at `deadline`."""
+        steps, send = self._steps(deadline), self.terms.backend.send
+        step: tuple[bytes, float | None] | None = next(steps)
+        while step is not None:
+            try:
+                answer: bytes | TenureError = send(*step)
+            except TenureError as error:
+                answer = error
+            step = next_step(steps, answer)
+
+    async def take_async(self, deadline: float) -> None:
+        """See `take`."""
+        steps, send = self._steps(deadline), self.terms.backend.send_async
+        step: tuple[bytes, float | None] | None = next(steps)
+        while step is not None:
+            try:
+                answer: bytes | TenureError = await send(*step)
+            except TenureError as error:
+                answer = error
+            step = next_step(steps, answer)
+
+    def _steps(self, deadline: float) -> Steps:
+        note, is_in_doubt = own_note(), False
+        while True:
+            asked = now_s()
+            left_s = max(0.0, deadline - asked)  # the leader decides when the wait times out
+            wait_ms = locks.FOR_EVER_MS if left_s * 1000 >= locks.FOR_EVER_MS else math.ceil(left_s * 1000)
+            answer = yield self.request(locks.TAKE, wait_ms, note), left_s + GRACE_S
+            if isinstance(answer, TenureError):
+                is_in_doubt |= isinstance(answer, OutcomeUnknown | Closed)
+                if note and (refuses_notes(answer) or refuses_notes(answer.__cause__)):
+                    note = b""
+                    continue
+                self.may_be_held = is_in_doubt
+                raise answer
+            if not self._note(answer):
+                self.may_be_held = False
+                raise self.terms.held()
+            if now_s() + self.terms.pause_s < asked + self.terms.certain_s:
+                break
+            asked = now_s()  # the grant time is unknown, so only a renewal shows how long it is held
+            limit_s = max(0.0, deadline - asked) + GRACE_S
+            answer = yield self.request(locks.KEEP), min(limit_s, max(GRACE_S, self.terms.certain_s))
+            if isinstance(answer, TenureError):
+                if now_s() < deadline and (answer.retryable or isinstance(answer, OutcomeUnknown)):
+                    is_in_doubt = True
+                    continue  # the same holder renews the lock if it still has it, and waits otherwise
+                raise answer
+            if self._note(answer):
+                break
+            self.holder = secrets.randbits(64)  # the leader may keep a holder's answer
+        self.hold(asked)
+
+    def _note(self, answer: bytes) -> bool:
+        token = locks.decode(answer)
+        self.token = token or self.token
+        return token != 0
+
+    def hold(self, asked: float) -> None:
+        """Note that the group has granted or renewed it after the instant `asked`."""
+        self.until = asked + self.terms.certain_s
+        self.renew_at = asked + self.terms.pause_s
+
+    # -------------------------------------------------------------------------------------------------- losing, ending
+
+    def is_lost(self) -> bool:
+        """Whether another client may hold the lock by now. Once true, it stays true."""
+        if not self._lost and self.until and (not self.here[0] or self.until <= now_s()):
+            self._lost = True
+        return self._lost
+
+    def is_over(self) -> bool:
+        """Whether no code of this process is inside it."""
+        return not self.here[0] or not self.block.is_open()
+
+    def lose(self, cause: str | None) -> None:
+        """Tell its holder that it is lost. The first `cause` is reported, unless that is None."""
+        self._lost = True
+        self.terms.bell.ring()
+        if self._unreported.pop(None, False) and cause is not None:
+            message = f"{self.terms} was lost while its block ran, so another client may have held it: {cause}"
+            problems.log(logger, logging.WARNING, "%s", message)
+            problems.report(self.terms.backend, "lock_lost", self.terms.name, message, lasting=False)
+
+    def lose_if_late(self) -> bool:
+        """Report the loss if its time has run out. Returns whether it is lost."""
+        if self._lost or 0 < self.until <= now_s():
+            self.lose("no renewal was confirmed in time. The group was out of reach, or this process did not run")
+        return self._lost
+
+    def end(self) -> None:
+        """Note that its block has ended."""
+        self.lose_if_late()
+        self.until = 0.0
+        self.terms.bell.ring()
+
+    @property
+    def leave_s(self) -> float:
+        """The time limit for giving it back."""
+        return self.terms.ttl_ms / 3000
+
+
+def next_step(steps: Steps, answer: bytes | TenureError) -> tuple[bytes, float | None] | None:
+    try:
+        return steps.send(answer)
+    except StopIteration:
+        return None
+    finally:
+        del answer  # an error would refer to itself through this frame
+
+
+def refuses_notes(error: BaseException | None) -> bool:
+    """Whether the error may come from a leader of release 3757888."""
+    return isinstance(error, InvalidArgument) or type(error) is Refused
+
+
+class Loss(Flag):
+    """An event that is set once the lock may be lost. It checks the clock, so a paused process notices at once.
+
+    Attributes:
+        claim: None until the lock is first taken.
+    """
+
+    def __init__(self, terms: Terms, claim: Claim | None) -> None:
+        super().__init__()
+        self._bell = terms.bell
+        self.claim = claim
+
+    def is_set(self) -> bool:
+        """Whether another client may hold the lock by now."""
+        return self._is_set or (self.claim is not None and self.claim.is_lost())
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until the lock may be lost."""
+        deadline = math.inf if timeout is None else now_s() + timeout
+        while not self._bell.wait_for(self.is_set, min(deadline - now_s(), step_s(self.claim))):
+            if now_s() >= deadline:
+                return False
+        return True
+
+
+class AsyncLoss(asyncio.Event):
+    """The same for any event loop."""
+
+    def __init__(self, terms: Terms, claim: Claim | None) -> None:
+        super().__init__()
+        self._bell = terms.bell
+        self.claim = claim
+
+    def is_set(self) -> bool:
+        """Whether another client may hold the lock by now."""
+        return super().is_set() or (self.claim is not None and self.claim.is_lost())
+
+    def set(self) -> None:
+        """See `asyncio.Event`."""
+        super().set()
+        self._bell.ring()
+
+    async def wait(self) -> Literal[True]:
+        """Wait until the lock may be lost."""
+        while not await self._bell.wait_for_async(self.is_set, step_s(self.claim)):
+            pass
+        return True
+
+
+def step_s(claim: Claim | None) -> float:
+    left_s = 0.0 if claim is None else claim.until - now_s()
+    return min(left_s, STEP_S) if left_s > 0 else STEP_S

@@ -1,0 +1,361 @@
+"""`Lock` and `AsyncLock`: the objects that users enter. Each entry that is not nested makes a claim of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import math
+import sys
+import weakref
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
+
+from tenure._api import problems
+from tenure._api.backend import backend_of
+from tenure._api.codec import locks
+from tenure._api.holders import holders_command, owner_from
+from tenure._api.locks.blocks import Block, Caller, Entry, ExitOfBlock
+from tenure._api.locks.claims import AsyncLoss, Claim, Loss, Terms, logger
+from tenure._api.locks.renewals import renewals
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.config import as_seconds
+from tenure.errors import InvalidArgument, LockHeld, TenureError
+
+if TYPE_CHECKING:
+    import asyncio
+    import threading
+    from collections.abc import Awaitable, Callable, Coroutine
+
+    from tenure._api.backend import Backend, BackendSource
+    from tenure._api.holders import LockOwner
+    from tenure.config import Duration
+
+__all__ = ["AsyncLock", "Lock"]
+
+L = TypeVar("L", Loss, AsyncLoss)
+P = ParamSpec("P")
+R = TypeVar("R")
+
+BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
+NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
+
+
+class LockObject(Generic[L]):
+    """What both faces share. Any thread; a caller may be interrupted anywhere.
+
+    The claims of one object form a chain. A claim that the group has granted is appended once the last one is over, by
+    one `setdefault`. So the object admits one block at a time, even after a lock was lost.
+    """
+
+    _new_loss: Callable[[Terms, Claim | None], L]
+
+    def __init__(
+        self, coordinator: Backend | BackendSource, name: bytes, ttl: Duration, timeout: Duration | None
+    ) -> None:
+        self._terms = Terms(backend_of(coordinator), name, ttl)
+        self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
+        self._link: dict[None, Claim] = {}  # of the chain; it has the latest claim, or one before it
+        self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
+        self._losses: dict[Claim | None, L] = {}
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which is higher than that of every earlier holder."""
+        return 0 if (claim := self._latest()) is None else claim.token
+
+    @property
+    def holder(self) -> str:
+        """The random id under which the admin page lists this holder."""
+        return f"{0 if (claim := self._latest()) is None else claim.holder:016x}"
+
+    def _loss(self) -> L:
+        claim = self._latest()
+        return self._losses.get(claim) or self._losses.setdefault(claim, self._new_loss(self._terms, claim))
+
+    def _latest(self) -> Claim | None:
+        claim = self._link.get(None)
+        while claim is not None and claim.successor:
+            claim = claim.successor[None]
+        return claim
+
+    def _question(self) -> list[bytes]:
+        return holders_command(self._terms.name, self._terms.name + b"\0")
+
+    # -------------------------------------------------------------------------------------------------------- entering
+
+    def _expect(self, frame: int, entry: Entry, leave: object) -> None:
+        entry.exit = weakref.ref(leave, renewals().look_soon)
+        self._expected[frame] = entry
+
+    def _entry_of(self, frame: object) -> Entry:
+        entry = self._expected.pop(id(frame), None)
+        return entry if entry is not None and entry.is_open() else Entry()
+
+    def _deadline(self, timeout: Duration | None) -> float:
+        return now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
+
+    def _new_claim(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Claim | None:
+        """Return the claim to take. None: the caller is inside this lock, and was admitted again."""
+        terms = self._terms
+        terms.backend.attach()
+        own = self._latest()
+        if own is not None and not own.is_over():
+            caller = Caller()
+            is_inside = own.block.has_inside(caller)
+            if is_inside and reenters:
+                own.block.add(entry)
+                return None
+            self._check_wait(own, caller, deadline, is_inside=is_inside, blocks=blocks)
+            if deadline <= now_s():
+                raise terms.held()
+        elif (other := renewals().holding.get((terms.backend, terms.name))) is not None and not other.is_over():
+            caller = Caller()
+            self._check_wait(other, caller, deadline, is_inside=other.block.has_inside(caller), blocks=blocks)
+        return Claim(terms, Block(entry, reenters=reenters))
+
+    def _check_wait(self, holder: Claim, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool) -> None:
+        """Warn a caller that is about to wait for itself. Refuse one that would keep the holder's task from running."""
+        terms, block = self._terms, holder.block
+        if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
+            if not holder.was_warned:
+                holder.was_warned = True
+                message = f"{terms} is wanted by the code that holds it: only `with` on the same object enters again"
+                logger.warning("%s", message)
+                problems.report(terms.backend, "lock_waits_for_itself", terms.name, message, lasting=False)
+        elif blocks and block.needs_thread_of(caller):
+            raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
+
+    def _admit(self, claim: Claim) -> bool:
+        """Append a granted claim to the chain, unless the last one's block still runs."""
+        last = self._latest()
+        link = self._link if last is None else last.successor
+        if (last is not None and not last.is_over()) or link.setdefault(None, claim) is not claim:
+            return last is claim
+        self._link = link
+        if self._losses:
+            early = self._losses.get(None)  # somebody has asked for `lost` before the first block
+            if early is not None:
+                early.claim = claim
+            self._losses = {} if early is None else {claim: early}
+        return True
+
+    def _fail(self, claim: Claim, error: BaseException) -> None:
+        for entry in claim.block.entries.copy():
+            entry.exit = None
+        renewals().abandon(claim)
+        if claim.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
+            raise renewals().refusal() from None
+
+    # --------------------------------------------------------------------------------------------------------- leaving
+
+    def _ended_claim(self, entry: Entry | None) -> Claim | None:
+        """Forget an entry. Returns the claim if the caller must give it back."""
+        claim = self._latest()
+        if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
+            return None
+        if entry is not None and entry.block is None:  # a subclass has called `__enter__`
+            entry.exit, entry = None, None
+        if not claim.block.remove(entry):
+            return None
+        claim.end()
+        if entry is not None:
+            entry.exit = None  # its callback would wake the background thread
+        return claim
+
+    def _check_held(self) -> None:
+        if (claim := self._latest()) is None or not claim.block.is_open():
+            raise InvalidArgument(NOT_HELD)
+
+
+class Lock(LockObject[Loss]):
+    """A lock of the whole group, for `with` or as a decorator; get it as `kv.lock(name)`.
+
+    It is reusable, and admits one block at a time. A block may enter it again from the same thread, task and context.
+    Any thread may leave the block. The background thread renews it.
+    """
+
+    _new_loss = Loss
+
+    @property
+    def lost(self) -> threading.Event:
+        """An event that is set once another client may hold the lock, although it was not released."""
+        return self._loss()
+
+    def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:
+        """Ask the group which process holds a lock of this name. Returns None if it is free."""
+        limit_s = None if timeout is None else as_seconds("timeout", timeout)
+        return owner_from(self._terms.backend.query(self._question(), limit_s))
+
+    def acquire(self, *, timeout: Duration | None = None) -> Self:
+        """Take the lock until `release`. Unlike `with`, it never re-enters. Returns this object.
+
+        Args:
+            timeout: how long to wait for another holder; None: as long as the object was made with.
+
+        Raises:
+            LockHeld: another client still has the lock.
+        """
+        self._enter(Entry(), self._deadline(timeout), reenters=False)
+        return self
+
+    def release(self) -> None:
+        """Give back a lock that `acquire` has taken, from any thread."""
+        self._check_held()
+        self._leave(None)
+
+    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        """Return a function that holds the lock while it calls `function`."""
+        check_decorated(function, is_async=False)
+
+        @functools.wraps(function)
+        def locked(*args: P.args, **kwargs: P.kwargs) -> R:
+            with self:
+                return function(*args, **kwargs)
+
+        return locked
+
+    def __enter__(self) -> Self:
+        self._enter(self._entry_of(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
+        return self
+
+    def __exit__(self, *exc_info: Any) -> None:
+        self._leave(None)
+
+    if not TYPE_CHECKING:
+        __exit__ = ExitOfBlock(__exit__)
+
+    def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
+        if (claim := self._new_claim(entry, deadline, reenters=reenters, blocks=True)) is None:
+            return
+        try:
+            keeper = renewals()
+            keeper.add(claim)
+            claim.take(deadline)
+            keeper.keep(claim)
+            if not self._admit(claim) and not self._terms.bell.wait_for(lambda: self._admit(claim), deadline - now_s()):
+                raise self._terms.held()
+        except BaseException as error:
+            self._fail(claim, error)
+            raise
+
+    def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
+        keeper = renewals()
+        try:
+            if (claim := self._ended_claim(entry)) is None:
+                return
+            if claim.may_be_held and may_wait():
+                with contextlib.suppress(TenureError):  # it expires anyway
+                    self._terms.backend.send(claim.request(locks.GIVE_BACK), claim.leave_s)
+                keeper.forget(claim)
+                return
+        except BaseException:
+            keeper.look_soon()
+            raise
+        keeper.look_soon()
+
+
+class AsyncLock(LockObject[AsyncLoss]):
+    """A lock of the whole group, for `async with` or as a decorator; get it as `kv.aio.lock(name)`.
+
+    It is reusable, and admits one block at a time. A block may enter it again from the same task and context. Any task
+    or event loop may leave the block. The background thread renews it, also while the event loop is blocked.
+    """
+
+    _new_loss = AsyncLoss
+
+    @property
+    def lost(self) -> asyncio.Event:
+        """An event that is set once another client may hold the lock, although it was not released."""
+        return self._loss()
+
+    async def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:  # noqa: ASYNC109
+        """As `Lock.owner`."""
+        limit_s = None if timeout is None else as_seconds("timeout", timeout)
+        return owner_from(await self._terms.backend.query_async(self._question(), limit_s))
+
+    async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
+        """As `Lock.acquire`."""
+        await self._enter(Entry(), self._deadline(timeout), reenters=False)
+        return self
+
+    async def release(self) -> None:
+        """As `Lock.release`."""
+        self._check_held()
+        await self._leave(None)
+
+    def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
+        """Return a coroutine function that holds the lock while it awaits `function`."""
+        check_decorated(function, is_async=True)
+
+        @functools.wraps(function)
+        async def locked(*args: P.args, **kwargs: P.kwargs) -> R:
+            async with self:
+                return await function(*args, **kwargs)
+
+        return locked
+
+    async def __aenter__(self) -> Self:
+        await self._enter(self._entry_of(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
+        return self
+
+    async def __aexit__(self, *exc_info: Any) -> None:
+        await self._leave(None, *exc_info)
+
+    if not TYPE_CHECKING:
+        __aexit__ = ExitOfBlock(__aexit__)
+
+    async def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
+        if (claim := self._new_claim(entry, deadline, reenters=reenters, blocks=False)) is None:
+            return
+        try:
+            keeper = renewals()
+            keeper.add(claim)
+            await claim.take_async(deadline)
+            keeper.keep(claim)
+            if not await self._terms.bell.wait_for_async(lambda: self._admit(claim), deadline - now_s()):
+                raise self._terms.held()
+        except BaseException as error:
+            self._fail(claim, error)
+            raise
+
+    def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
+        """The block ends at once, since the interpreter drops the exit object before it awaits the result."""
+        keeper = renewals()
+        try:
+            claim = self._ended_claim(entry)
+            if claim is not None and (kind is GeneratorExit or not claim.may_be_held):
+                keeper.look_soon()  # a coroutine that the collector closes cannot wait
+                claim = None
+            return self._give_back(claim)
+        except BaseException:
+            keeper.look_soon()
+            raise
+
+    async def _give_back(self, claim: Claim | None) -> None:
+        if claim is None:
+            return
+        keeper = renewals()
+        try:
+            with contextlib.suppress(TenureError):  # it expires anyway
+                await self._terms.backend.send_async(claim.request(locks.GIVE_BACK), claim.leave_s)
+            keeper.forget(claim)
+        except BaseException:
+            keeper.look_soon()
+            raise
+
+
+def may_wait() -> bool:
+    """The collector may end a generator's block on the background thread, or in gevent's hub."""
+    hubs = sys.modules.get("gevent.hub")
+    return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))
+
+
+def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        problem = "a generator's code runs after its call: use `with` inside it"
+    elif inspect.iscoroutinefunction(function) and not is_async:
+        problem = "decorate a coroutine function with `store.aio.lock`"
+    else:
+        return
+    raise InvalidArgument(f"function: {problem}", field="function")

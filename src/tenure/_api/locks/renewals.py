@@ -1,0 +1,225 @@
+"""`Renewals`: a task on the background thread that renews all locks of a process, and gives back the abandoned ones.
+
+A claim is listed before its first request, and stays listed until it is certainly not held or its TTL must end it. So
+wherever its caller is interrupted, the task finds it. A caller wakes the task only if that would look too late.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from tenure._api.codec import locks
+from tenure._api.locks.blocks import Caller
+from tenure._api.locks.claims import logger
+from tenure._process import ending
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._process.waiting import Bell
+from tenure.errors import Closed, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Coroutine
+
+    from tenure._api.backend import Backend
+    from tenure._api.locks.claims import Claim
+
+__all__ = ["BLOCKS_S", "Renewals", "give_back_all", "has_claims", "renewals"]
+
+LOOK_S = 1.0  # the longest time between two looks; a lock with the default TTL is first renewed later than that
+EARLY = 0.25  # the share of its pause by which a lock is renewed early, so that it shares a send with others
+RETRY_S = 0.01
+BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and again for the group
+
+
+class Renewals:
+    """Get it from `renewals()`. Any thread, unless noted.
+
+    Attributes:
+        claims: all that may be held or waiting.
+        holding: the latest claim that was granted for each backend and name.
+    """
+
+    def __init__(self) -> None:
+        ending.prepare()
+        self.claims: dict[Claim, None] = {}
+        self.holding: dict[tuple[Backend, bytes], Claim] = {}
+        self._background = background()
+        self._closing: WeakSet[Backend] = WeakSet()
+        self._last_thread: int | None = None  # the one that ends the program
+        self._ended: set[bytes] = set()  # the names that it has given back; a daemon thread must not take them again
+        self._forgotten = Bell()
+        self._looks_at = math.inf
+        self._was_used = False
+        self._task: asyncio.Task[None] | None = None  # these three belong to the background thread
+        self._sleep: asyncio.Future[None] | None = None
+        self._busy: dict[Claim, asyncio.Task[None]] = {}
+
+    def add(self, claim: Claim) -> None:
+        """List a claim before its first request."""
+        self.claims[claim] = None
+        is_closing = self._closing and claim.terms.backend in self._closing
+        if is_closing or (
+            self._last_thread not in (None, claim.block.caller.thread) and claim.terms.name in self._ended
+        ):
+            claim.may_be_held = False
+            raise self.refusal()
+
+    def refusal(self) -> BaseException:
+        """What a caller gets instead of a lock after closing has begun. At exit, a daemon thread ends quietly."""
+        return Closed("the store is closed") if self._last_thread in (None, Caller().thread) else SystemExit()
+
+    def keep(self, claim: Claim) -> None:
+        """Renew a claim that was granted, until its block ends."""
+        if claim.is_unwanted:
+            raise self.refusal()
+        self.holding[claim.terms.backend, claim.terms.name] = claim
+        self._was_used = True
+        self._background.need(claim)
+        if claim.renew_at < self._looks_at:
+            self.look_soon()
+
+    def abandon(self, claim: Claim) -> None:
+        """End a claim whose caller does not wait for the group. It returns at once."""
+        claim.block.entries.clear()
+        claim.end()
+        if not claim.may_be_held:
+            self.forget(claim)
+        elif claim in self.claims:
+            self.look_soon()
+
+    def forget(self, claim: Claim) -> None:
+        """Do no more for a claim."""
+        if self.holding.get(name := (claim.terms.backend, claim.terms.name)) is claim:
+            self.holding.pop(name, None)
+        self._background.need_no_more(claim)
+        self.claims.pop(claim, None)
+        self._forgotten.ring()
+
+    def look_soon(self, _: object = None) -> None:
+        """Wake the task. It is also the callback of weak references."""
+        self._background.post(self._wake)
+
+    def give_back_all(self, backends: Collection[Backend] | None, caller: Caller, limit_s: float) -> None:
+        """See the function of this name."""
+        self._closing.update(backends or ())
+        claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
+        if backends is None:
+            self._ended.update(one.terms.name for one in claims)
+            self._last_thread = caller.thread
+        for claim in claims:
+            claim.is_unwanted = True  # first, so that a caller that is granted the lock now does not enter
+            if claim.until and claim.block.is_open():
+                claim.lose(None)
+        running = {one for one in claims if one.until and one.block.runs_beside(caller)}
+        awaited = [one for one in running if not one.block.needs_thread_of(caller) or caller.thread != Caller().thread]
+        self._forgotten.wait_for(lambda: not any(one.block.is_open() for one in awaited), limit_s)
+        staying = {one for one in running if one.block.is_open()}
+        leaving = [one for one in claims if one not in staying and one in self.claims]
+        if leaving and limit_s > 0:
+            with contextlib.suppress(Overdue, RuntimeError):
+                self._background.run(partial(self._give_back_together, leaving), limit_s)
+        for claim in claims:
+            self.forget(claim)
+        for claim in staying:
+            logger.warning("%s stays taken until its TTL ends, since its block still runs", claim.terms)
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    def _wake(self) -> None:
+        if self._task is None or self._task.done():
+            self._task = self._background.spawn(self._run())
+        elif self._sleep is not None and not self._sleep.done():
+            self._sleep.set_result(None)
+
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            self._looks_at = math.inf  # a claim that is granted during the look wakes the task again
+            was_used, self._was_used = self._was_used, False
+            looks_at = self._look()
+            if looks_at == math.inf and not was_used:
+                return
+            self._looks_at = looks_at = min(looks_at, now_s() + LOOK_S)
+            self._sleep = loop.create_future()
+            await asyncio.wait([self._sleep], timeout=looks_at - now_s())
+
+    def _look(self) -> float:
+        """Begin what is due. Returns the instant at which more will be."""
+        now, next_at = now_s(), math.inf
+        for claim in self.claims.copy():
+            if not claim.block.is_open():
+                self._begin(claim, self._give_back)
+            elif claim.until and not claim.lose_if_late():
+                if claim.renew_at - claim.terms.pause_s * EARLY <= now:
+                    self._begin(claim, self._renew)
+                next_at = min(next_at, claim.until, claim.renew_at if claim.renew_at > now else math.inf)
+        return next_at
+
+    def _begin(self, claim: Claim, step: Callable[[Claim], Coroutine[Any, Any, None]]) -> None:
+        if claim not in self._busy:
+            self._busy[claim] = self._background.spawn(step(claim))
+            self._busy[claim].add_done_callback(lambda _: self._end_step(claim))
+
+    def _end_step(self, claim: Claim) -> None:
+        del self._busy[claim]
+        if claim in self.claims and (claim.renew_at < self._looks_at or not claim.block.is_open()):
+            self._wake()
+
+    async def _renew(self, claim: Claim) -> None:
+        asked = now_s()
+        claim.renew_at = asked + claim.terms.pause_s
+        limit_s = max(0.001, min(2 * claim.terms.pause_s, claim.until - asked))
+        try:
+            answer = await claim.terms.backend.send_async(claim.request(locks.KEEP), limit_s)
+        except TenureError:  # there is time to retry
+            await asyncio.sleep(RETRY_S)
+            return
+        if not claim.until or claim.is_over():
+            return
+        if locks.decode(answer):
+            claim.hold(asked)
+        else:
+            claim.lose("the group has let it expire")
+
+    async def _give_back(self, claim: Claim) -> None:
+        if not claim.is_unwanted:
+            claim.until = 0.0
+            claim.terms.bell.ring()
+        try:
+            with contextlib.suppress(TenureError):  # it expires anyway
+                await claim.terms.backend.send_async(claim.request(locks.GIVE_BACK), max(claim.leave_s, BLOCKS_S))
+                claim.may_be_held = False
+        finally:
+            self.forget(claim)
+
+    async def _give_back_together(self, claims: list[Claim]) -> None:
+        await asyncio.gather(*map(self._give_back, claims))
+
+
+all_renewals = PerProcess(Renewals)
+renewals = all_renewals.get
+
+
+def has_claims(backends: Collection[Backend]) -> bool:
+    """Whether this process holds a lock of these backends, or waits for one."""
+    made = all_renewals.if_made()
+    return made is not None and any(one.terms.backend in backends for one in made.claims.copy())
+
+
+def give_back_all(backends: Collection[Backend] | None, caller: Caller | None, limit_s: float = BLOCKS_S) -> None:
+    """End the locks of a store that closes, or with None those of the whole process.
+
+    All holders learn that their locks are lost. A lock whose block runs in another thread or task than that of `caller`
+    is given back only if the block ends within `limit_s` seconds.
+    """
+    if (made := all_renewals.if_made()) is not None:
+        made.give_back_all(backends, caller or Caller(), limit_s)
+
+
+ending.giving_back.append(partial(give_back_all, None, None))

@@ -1,0 +1,162 @@
+"""Problems of running processes, which they post to the group, so that the status and the metrics show them.
+
+A notice is a lock that nobody waits for, with the message as its note. So it is no key, fits into a full store, and
+expires when its processes have gone. Its holder follows from its name: all processes with one problem share one notice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import hashlib
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
+
+from tenure._api.codec import locks
+from tenure._api.holders import MAX_NOTE, Held, held_from, holders_command, own_note
+from tenure._process import ending
+from tenure._process.background import background
+from tenure._process.forks import PerProcess
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Callable
+
+    from tenure._api.backend import Backend
+
+__all__ = ["KINDS", "PREFIX", "Kind", "Problem", "listed", "log", "problem_of", "report", "resolve"]
+
+Kind: TypeAlias = Literal[
+    "setting_invalid", "settings_stale", "schedule_blocked", "job_overdue", "lock_lost", "lock_waits_for_itself"
+]
+Name: TypeAlias = "tuple[Backend, Kind, bytes]"
+
+KINDS: tuple[Kind, ...] = get_args(Kind)
+PREFIX = b"\0problem:"
+LASTING_S = 30.0  # the TTL of a notice that is renewed
+PASSING_S = 60.0  # for which an event is shown
+RENEWAL_S = 10.0
+MAX_NOTICES = 100  # of one process
+MAX_SUBJECT = 900
+
+
+class Problem(NamedTuple):
+    """A notice.
+
+    Attributes:
+        kind: what is wrong.
+        subject: the key of a setting, the prefix of a settings object, or the name of a schedule or a lock.
+        message: the cause and the remedy. It has no stored value.
+        host: the machine of the process that has reported it last.
+        pid: that process.
+        age_s: seconds since that report.
+    """
+
+    kind: Kind
+    subject: bytes
+    message: str
+    host: str | None
+    pid: int | None
+    age_s: float
+
+
+def listed(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
+    """Ask the group for the present problems."""
+    reply = backend.query(holders_command(PREFIX, PREFIX[:-1] + b";"), timeout_s)
+    return [problem for one in reply if (problem := problem_of(held_from(one))) is not None]
+
+
+def problem_of(held: Held) -> Problem | None:
+    """Return the problem that a lock stands for, if it is a notice of a known kind."""
+    kind, _, subject = held.name.removeprefix(PREFIX).partition(b":")
+    if not held.name.startswith(PREFIX) or (name := kind.decode(errors="replace")) not in KINDS:
+        return None
+    return Problem(name, subject, held.remark, held.host, held.pid, held.age_s)
+
+
+def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lasting: bool) -> None:
+    """Post a notice in the background. A lasting one stays until `resolve`, any other for a minute. Any thread."""
+    background().post(lambda: board().show((backend, kind, subject[:MAX_SUBJECT]), message, lasting=lasting))
+
+
+def resolve(backend: Backend, kind: Kind, subject: bytes) -> None:
+    """Remove a lasting notice that this process has reported. Any thread."""
+    background().post(lambda: board().remove((backend, kind, subject[:MAX_SUBJECT])))
+
+
+def log(logger: logging.Logger, level: int, message: str, *arguments: object, **options: Any) -> None:
+    """Log from any thread. Handlers are the application's code and may block, so the background thread calls none."""
+    record = partial(logger.log, level, message, *arguments, **options)
+    if background().is_current_thread():
+        board().log_aside(record)
+    else:
+        record()
+
+
+class Board:
+    """The notices and log records of one process. Only the background thread, except for `write_records`."""
+
+    def __init__(self) -> None:
+        self._notices: dict[Name, tuple[str, asyncio.Task[None]]] = {}
+        self._records: collections.deque[Callable[[], None]] = collections.deque()
+        self._writing: asyncio.Task[None] | None = None
+
+    def show(self, name: Name, message: str, *, lasting: bool) -> None:
+        """An event that repeats itself costs one notice in `RENEWAL_S`."""
+        if name in self._notices:
+            if not lasting or self._notices[name][0] == message:
+                return
+        elif len(self._notices) >= MAX_NOTICES:
+            return
+        self._replace(name, message, self._post(name, message, lasting=lasting))
+
+    def remove(self, name: Name) -> None:
+        if name in self._notices:
+            self._replace(name, "", self._send(name, locks.GIVE_BACK))
+
+    def _replace(self, name: Name, message: str, work: Any) -> None:
+        if name in self._notices:
+            self._notices[name][1].cancel()
+        entry = self._notices[name] = (message, background().spawn(work))
+        entry[1].add_done_callback(lambda _: self._notices.get(name) is entry and self._notices.pop(name))
+
+    async def _post(self, name: Name, message: str, *, lasting: bool) -> None:
+        note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE]
+        await self._send(name, locks.GIVE_BACK)  # a renewal would keep the former note
+        with contextlib.suppress(TenureError):  # the store is closed
+            while True:
+                await self._send(name, locks.TAKE, LASTING_S if lasting else PASSING_S, note)
+                for _ in range(int(RENEWAL_S)):
+                    name[0].check()
+                    await asyncio.sleep(1)
+                if not lasting:
+                    return
+
+    async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
+        lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])
+        holder = int.from_bytes(hashlib.sha256(lock).digest()[:8])
+        with contextlib.suppress(TenureError):  # the log has the problem in any case
+            await name[0].send_async(locks.encode(kind, lock, holder, int(ttl_s * 1000), 0, note), None)
+
+    def log_aside(self, record: Callable[[], None]) -> None:
+        self._records.append(record)
+        if self._writing is None or self._writing.done():
+            self._writing = background().spawn(self._write_aside())
+
+    async def _write_aside(self) -> None:
+        while self._records:
+            try:
+                await background().hosted("tenure-log", self.write_records)
+            except RuntimeError:  # no thread can be started
+                self.write_records()
+
+    def write_records(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._records.popleft()()
+
+
+board = PerProcess(Board).get
+ending.giving_back.append(lambda: board().write_records())

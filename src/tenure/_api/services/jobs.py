@@ -1,0 +1,174 @@
+"""`Job`: calls a scheduled function once, in a thread of the application's kind, and tells how that went."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import logging
+import math
+import re
+import threading
+from concurrent import futures
+from dataclasses import dataclass
+from datetime import datetime  # noqa: TC003 - `Run` resolves its annotations
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from tenure._process import ending
+from tenure._process.forks import this_process
+from tenure.errors import Closed, InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+__all__ = ["Job", "Outcome", "Run", "caller_of", "logger"]
+
+logger = logging.getLogger("tenure.schedules")
+
+MAX_ERROR_LENGTH = 1000
+STEP_S = 0.5  # between two checks whether an event loop was closed
+NAMES_RUN = re.compile(r"\bRun\b")
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """What a scheduled function receives if it takes an argument.
+
+    Attributes:
+        due: when the run was due. All attempts of a run have the same.
+        attempt: 1, or more if earlier attempts were interrupted.
+        token: the fencing token, higher than that of every earlier run and attempt.
+        lost: set once another run may start, because this process has lost contact or the time limit has passed.
+        stopping: set once the function should return: the process ends the schedule, or the time limit has passed.
+    """
+
+    due: datetime
+    attempt: int
+    token: int
+    lost: threading.Event
+    stopping: threading.Event
+
+
+class Outcome(NamedTuple):
+    """How a call ended. After "interrupted", the run is left to another attempt, as if its process had died."""
+
+    state: Literal["done", "failed", "interrupted"]
+    error: str | None = None
+
+
+class Job:
+    """One attempt.
+
+    Attributes:
+        thread: the thread or greenlet that calls the function.
+    """
+
+    def __init__(
+        self, name: str, call: Callable[[Run], Any], run: Run, loop: asyncio.AbstractEventLoop | None, limit_s: float
+    ) -> None:
+        self.run = run
+        self.thread: int | None = None
+        self._name = name
+        self._call = call
+        self._loop = loop
+        self._limit_s = None if limit_s == math.inf else limit_s
+        self._here = this_process().here
+        self._began_before_exit = not ending.prepare().has_begun
+
+    def __call__(self) -> Outcome:
+        """Call the function, and wait for it."""
+        self.thread = threading.get_ident()
+        try:
+            result = self._call(self.run)
+            return Outcome("done" if not inspect.isawaitable(result) or self._await(result) else "interrupted")
+        except BaseException as error:  # `sys.exit()` in a job must not end the schedule
+            if not self._here[0]:
+                raise  # ... but it does end a child that the job has forked
+            if self._was_broken_by_exit(error):
+                logger.warning(
+                    "schedule %r: the exit has interrupted the run of %s: %s", self._name, self.run.due, error
+                )
+                return Outcome("interrupted")
+            logger.exception("schedule %r: the run of %s failed", self._name, self.run.due)
+            return Outcome("failed", f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH])
+
+    def _was_broken_by_exit(self, error: BaseException | None) -> bool:
+        """Once the main thread has ended, Python refuses new work in pools, and later new threads."""
+        if not (self._began_before_exit and ending.prepare().has_begun):
+            return False
+        for _ in range(10):  # libraries wrap errors
+            if isinstance(error, Closed) or (isinstance(error, RuntimeError) and "shutdown" in str(error)):
+                return True
+            error = None if error is None else error.__cause__ or error.__context__
+        return False
+
+    def _await(self, awaitable: Awaitable[object]) -> bool:
+        """Returns False if the event loop has cancelled it or was closed."""
+        coroutine = self._within_limit(awaitable)
+        if self._loop is None:
+            error = asyncio.run(coroutine)
+        else:
+            try:
+                task = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+            except RuntimeError:  # the loop is closed
+                coroutine.close()
+                if inspect.iscoroutine(awaitable):
+                    awaitable.close()
+                return False
+            while not task.done() and not self._loop.is_closed():
+                futures.wait([task], STEP_S)
+            if not task.done() or task.cancelled():
+                return False
+            error = task.result()
+        if error is not None:
+            raise error
+        return True
+
+    async def _within_limit(self, awaitable: Awaitable[object]) -> BaseException | None:
+        """Return an error that would cancel the task or stop the application's loop if it were raised."""
+        try:
+            async with asyncio.timeout(self._limit_s):
+                await awaitable
+        except asyncio.CancelledError as error:
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise
+            return error  # nobody has cancelled this task: the job has awaited something that was cancelled
+        except SystemExit as error:
+            return error
+        return None
+
+
+def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
+    """Return a function that calls `function` with the `Run` if it wants one. Refuses one that cannot be called."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise InvalidArgument("function: calling a generator function runs none of its code", field="function")
+    with contextlib.suppress(TypeError, ValueError):
+        signature = inspect.signature(function)
+        for name, parameter in signature.parameters.items():
+            is_named = parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
+            if is_named and stands_for_run(parameter) and accepts(signature, **{name: None}):
+                is_first = parameter.kind is not parameter.KEYWORD_ONLY and name == next(iter(signature.parameters))
+                return function if is_first else lambda run: function(**{name: run})  # noqa: B023 - the loop ends here
+        if accepts(signature):
+            return lambda _: function()
+        if accepts(signature, None):
+            return function
+    raise InvalidArgument("function: a scheduled function takes no argument, or one for the `Run`", field="function")
+
+
+def stands_for_run(parameter: inspect.Parameter) -> bool:
+    """A default that is not None shows another purpose, as in `lambda run=run: ...`."""
+    hint = parameter.annotation
+    if isinstance(hint, str):
+        is_annotated = NAMES_RUN.search(hint) is not None
+    else:
+        is_annotated = hint is Run or Run in getattr(hint, "__args__", ())
+    return is_annotated or (parameter.name == "run" and parameter.default in (None, parameter.empty))
+
+
+def accepts(signature: inspect.Signature, /, *arguments: object, **named: object) -> bool:
+    try:
+        signature.bind(*arguments, **named)
+    except TypeError:
+        return False
+    return True

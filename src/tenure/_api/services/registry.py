@@ -1,0 +1,165 @@
+"""`Services`: the limits, schedules and settings objects of one store, and how they begin in workers and end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from functools import partial
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+
+from tenure._api import own_writes
+from tenure._api.services.limits import Limiter
+from tenure._api.services.schedules import Schedule, Scheduler
+from tenure._api.services.settings import Feed
+from tenure._process import ending
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._process.hosts import in_workers
+from tenure.config import as_seconds
+from tenure.errors import Closed
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+    from tenure._api.groups import Groups
+    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.services.settings import Stored
+    from tenure.config import Duration
+
+__all__ = ["Services"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+RUNS_S = 10.0  # for which `close` waits for scheduled runs
+COUNTS_S = 1.0  # ... and for the last write of the limits
+START_S = 2.0  # for which new settings wait for the group
+NEXT_START_S = 0.2  # ... and those that follow them in the same outage
+PATCHING_S = 1.5  # a new worker of gunicorn may be patched by gevent meanwhile
+
+in_use: set[Services] = set()
+
+
+class Services:
+    """A store makes it on first use. It keeps the store open until `close` or the end of the program. Any thread."""
+
+    def __init__(self, groups: Groups, store: object) -> None:
+        """`store` is only kept alive."""
+        self._groups = groups
+        self._store = store
+        self._for_workers: dict[str, Any] = {}
+        self._scheduler = PerProcess(lambda: Scheduler(groups.only("every"), self._for_workers))
+        self._feeds: dict[tuple[bytes, int, bool], Feed[Any]] = {}
+        self._outage_until = 0.0
+        self.limiter = PerProcess(self._new_limiter)
+        in_use.add(self)
+
+    def _new_limiter(self) -> Limiter:
+        ending.prepare()
+        return Limiter(self._groups.only("limit"))
+
+    def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
+        """Declare a schedule in this process."""
+        schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
+        serve_workers()
+        if take_part:
+            schedule.start()
+        return schedule
+
+    def settings(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:
+        """The settings object for a prefix and a model. Repeated calls share one object."""
+        name = (prefix, id(model), strict)  # a wrong argument may not be hashable; the feed keeps the model alive
+        if (feed := self._feeds.get(name)) is None:
+            feed, read = self._new_feed(prefix, model, timeout, strict=strict)
+            feed = self._add(name, feed, background().run(read))
+        return feed._proxy
+
+    async def settings_async(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:  # noqa: ASYNC109
+        """See `settings`."""
+        name = (prefix, id(model), strict)
+        if (feed := self._feeds.get(name)) is None:
+            feed, read = self._new_feed(prefix, model, timeout, strict=strict)
+            feed = self._add(name, feed, await background().run_async(read))
+        return feed._proxy
+
+    def _new_feed(
+        self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool
+    ) -> tuple[Feed[Any], Callable[[], Coroutine[Any, Any, Stored]]]:
+        backend = self._groups.only("settings")
+        backend.attach()
+        feed: Feed[Any] = Feed(backend, prefix, model, serve_workers, strict=strict)
+        if timeout is not None:
+            return feed, partial(feed._read_first, as_seconds("timeout", timeout), is_final=True)
+        if strict:
+            return feed, partial(feed._read_first, None, is_final=True)
+        return feed, partial(
+            feed._read_first, NEXT_START_S if now_s() < self._outage_until else START_S, is_final=False
+        )
+
+    def _add(self, name: tuple[bytes, int, bool], feed: Feed[Any], stored: Stored) -> Feed[Any]:
+        self._outage_until = 0.0 if stored.outage is None else now_s() + START_S
+        feed._begin(stored)
+        own_writes.followers[feed] = None  # first, so that an interrupted caller leaves no feed without it
+        if (first := self._feeds.setdefault(name, feed)) is feed:
+            feed._start()
+        else:
+            del own_writes.followers[feed]
+        return first
+
+    def begin_in_worker(self) -> None:
+        """Continue the schedules and the callbacks of a server's main process. It returns at once."""
+        if self._for_workers or any(feed._has_callbacks() for feed in self._feeds.values()):
+            if self._for_workers:
+                ending.prepare()
+                self._scheduler.get().add_inherited()
+            background().start(self._resume_later)
+
+    async def _resume_later(self) -> None:
+        await asyncio.sleep(PATCHING_S)
+        while True:
+            try:
+                return await background().hosted("tenure-start", self._resume)
+            except RuntimeError:  # no thread can be started
+                await asyncio.sleep(PATCHING_S)
+
+    def _resume(self) -> None:
+        with contextlib.suppress(Closed):
+            if self._for_workers:
+                self._scheduler.get().start_inherited()
+            for feed in self._feeds.copy().values():
+                if feed._has_callbacks():
+                    feed.resume()
+
+    def finish_runs(self, timeout_s: float | None = None) -> None:
+        """End the schedules."""
+        if (scheduler := self._scheduler.if_made()) is not None:
+            scheduler.close(RUNS_S if timeout_s is None else timeout_s)
+
+    def send_counts(self, timeout_s: float | None = None) -> None:
+        """End the limits."""
+        if (limiter := self.limiter.if_made()) is not None:
+            limiter.close(COUNTS_S if timeout_s is None else min(timeout_s, COUNTS_S))
+
+    def close(self, timeout_s: float | None = None) -> None:
+        """Finish what needs the open store. The tasks of settings end with their backend."""
+        if self in in_use:
+            in_use.discard(self)
+            self.finish_runs(timeout_s)
+            self.send_counts(timeout_s)
+            for feed in self._feeds.copy().values():
+                own_writes.followers.pop(feed, None)
+
+
+def for_all(step: Callable[[Services], object]) -> None:
+    for services in in_use.copy():
+        step(services)
+
+
+def serve_workers() -> None:
+    in_workers(begin_in_worker)
+
+
+begin_in_worker = partial(for_all, Services.begin_in_worker)
+ending.finishing_work.append(partial(for_all, Services.finish_runs))
+ending.giving_back.append(partial(for_all, Services.send_counts))

@@ -1,0 +1,75 @@
+"""`Plan`: the checked arguments of `store.every`, and which run they make due."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from tenure._api import commands
+from tenure._api.services.schedule_records import RECORDS, REQUESTS
+from tenure._api.services.timetables import description_of, latest_due, timetable_of, zone_of
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from datetime import tzinfo
+
+    from tenure._api.services.schedule_records import Record
+    from tenure.config import Duration
+
+__all__ = ["Plan"]
+
+MAX_ATTEMPTS = 5  # a run that kills its process must not go on killing all the others
+MAX_NAME_BYTES = 200
+LATE_MS = 60_000  # after which a run counts as missed
+
+
+class Plan:
+    """It never changes."""
+
+    def __init__(
+        self,
+        every: str | Duration,
+        name: object,
+        tz: str | tzinfo,
+        *,
+        catch_up: bool,
+        retry: bool,
+        ttl: Duration,
+        time_limit: Duration | None = None,
+    ) -> None:
+        if not isinstance(name, str) or not 0 < len(commands.key_bytes(name)) <= MAX_NAME_BYTES:
+            raise InvalidArgument(f"name: expected text of 1 to {MAX_NAME_BYTES} bytes", field="name")
+        commands.duration_ms("ttl", ttl)
+        self.name = name
+        self.key = RECORDS + name.encode()
+        self.request_key = REQUESTS + name.encode()
+        self.zone = zone_of(tz)
+        self.timetable = timetable_of(every, self.zone)
+        self.catch_up = catch_up
+        self.attempts = MAX_ATTEMPTS if retry else 1
+        self.ttl = ttl
+        is_unlimited = time_limit is None or time_limit == math.inf
+        self.time_limit_s = math.inf if is_unlimited else commands.duration_ms("time_limit", time_limit or 0) / 1000
+        self._description = description_of(every, self.zone)
+
+    def due(self, after_ms: int, now_ms: int, starting: tuple[int, int]) -> int | None:
+        """The instant of the run to start now, if there is one after `after_ms`.
+
+        `starting` is the span in which this process was not allowed to take runs yet. It makes no run late.
+        """
+        due = latest_due(self.timetable, after_ms, now_ms)
+        if due is None or self.catch_up:
+            return due
+        late_ms = now_ms - due - max(0, starting[1] - max(due, starting[0]))
+        return due if late_ms <= min(LATE_MS, (self.timetable(due) - due) // 2) else None
+
+    def record(self, record: Record) -> Record:
+        """Return the record with this timetable."""
+        return replace(record, every=self._description[0], tz=self._description[1])
+
+    def is_that_of(self, record: Record) -> bool:
+        """Whether a record was made under this timetable. One of release 3757888 shows that only by its instant."""
+        if record.every is None:
+            return record.state == "new" or self.timetable(record.due_ms - 1) == record.due_ms
+        return (record.every, record.tz) == self._description

@@ -1,0 +1,303 @@
+"""`Runner`: the task that keeps the times of one schedule in one process. One such task of the group starts each run.
+
+It takes the schedule's lock, changes the record to "running" if that is unchanged, has the function called, writes the
+result, and gives the lock back. The conditional write makes a run start once. The lock shows that its process is alive:
+a new holder that finds "running" knows that the run was interrupted.
+
+The group's date decides what is due. A process with a wrong clock could otherwise record a run in the future, and so
+block all runs until then.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+import threading
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from tenure._api import problems, reads
+from tenure._api.codec import locks
+from tenure._api.locks.blocks import Block, Entry
+from tenure._api.locks.claims import Claim, Loss, Terms
+from tenure._api.locks.renewals import renewals
+from tenure._api.services.jobs import Job, Outcome, Run, logger
+from tenure._api.services.schedule_records import Record, read_record, replace_record
+from tenure._api.services.timetables import date_of
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._process.hosts import is_main_process, still_runs
+from tenure._process.waiting import Bell, Flag
+from tenure.errors import Closed, LockHeld, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from types import FrameType
+
+    from tenure._api.backend import Backend
+    from tenure._api.services.schedule_plans import Plan
+
+__all__ = ["Runner"]
+
+SETTLING_S = 2.0  # after a process's first declaration, in which it takes no run: it may be a short command
+LOADING_S = 60.0  # the longest that a run waits for the module that has declared it
+CORRECTION_MS = 3 * 3_600_000  # as in cron: a date that goes back further was wrong, and is not waited for
+RETRY_S = 0.5  # after an error, and while another process has the lock
+MAX_SLEEP_S = 20.0  # a sleep notices neither a suspend nor a correction of the date
+MAX_OVERDUE = 3  # calls that have not returned after their time limit; each keeps a thread
+INTERRUPTED = "its process ended or lost contact with the group"
+
+first_declaration = PerProcess(now_s).get
+
+
+class Runner:
+    """Any thread makes, stops and awaits it. All else belongs to the background thread.
+
+    Attributes:
+        idle: rung when `is_busy` may have changed.
+    """
+
+    def __init__(
+        self,
+        backend: Backend,
+        plan: Plan,
+        call: Callable[[Run], Any],
+        loop: asyncio.AbstractEventLoop | None,
+        module: FrameType | None,
+    ) -> None:
+        """`module` is the frame of the import that declares it."""
+        self.plan = plan
+        self.idle = Bell()
+        self._backend = backend
+        self._call = call
+        self._loop = loop
+        self._module = module
+        self._declared_at = now_s()
+        self._settled_at = first_declaration() + SETTLING_S
+        self._admitted_at = math.inf  # since when it may take runs
+        self._joined_ms: int | None = None  # the group's date at its declaration
+        self._has_announced = False  # its timetable
+        self._is_stopped = False
+        self._is_competing = False
+        self._job: Job | None = None
+        self._overdue: set[asyncio.Task[Outcome]] = set()
+        self._task: asyncio.Task[None] | None = None
+        self._sleep: asyncio.Future[None] | None = None
+        self._was_woken = False
+
+    def is_wanted(self) -> bool:
+        """Whether it may start more runs."""
+        return not self._is_stopped and not (self._loop is not None and self._loop.is_closed())
+
+    def is_busy(self) -> bool:
+        """Whether it may have the lock."""
+        return self._is_competing
+
+    def can_finish_beside_caller(self) -> bool:
+        """Whether a run under way can finish while the calling thread waits."""
+        if self._loop is not None and (self._loop is asyncio._get_running_loop() or not self._loop.is_running()):
+            return False
+        return (job := self._job) is None or job.thread != threading.get_ident()
+
+    def stop(self) -> None:
+        """Start no more runs, and ask one that is under way to return."""
+        self._is_stopped = True
+        if (job := self._job) is not None:
+            job.run.stopping.set()
+        if self._task is not None:
+            background().post(self.wake)
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    def begin(self) -> None:
+        """Start the task, unless that is done."""
+        if self._task is None:
+            self._task = background().spawn(self._follow())
+
+    def wake(self) -> None:
+        """Have it look at the store now."""
+        self._was_woken = True
+        if self._sleep is not None and not self._sleep.done():
+            self._sleep.set_result(None)
+
+    async def _follow(self) -> None:
+        is_blocked = False
+        while self.is_wanted():
+            self._was_woken = False
+            try:
+                pause_s = await self._step()
+                if is_blocked:
+                    problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
+                is_blocked = False
+            except Closed:
+                if self._is_closed():
+                    return
+                pause_s = RETRY_S  # a failed member is being opened again
+            except Exception as error:  # noqa: BLE001 - such as a lack of threads, which must not end the schedule
+                if not is_blocked and self.is_wanted():
+                    self._report_blocked(error)
+                pause_s, is_blocked = RETRY_S, True
+            if pause_s > 0 and not self._was_woken and self.is_wanted():
+                self._sleep = asyncio.get_running_loop().create_future()
+                await asyncio.wait([self._sleep], timeout=min(pause_s, MAX_SLEEP_S))
+            else:
+                await asyncio.sleep(0)
+        problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
+
+    def _is_closed(self) -> bool:
+        try:
+            self._backend.check()
+        except Closed:
+            return True
+        return False
+
+    def _report_blocked(self, error: Exception) -> None:
+        message = f"schedule {self.plan.name!r} has to wait: {error}"
+        problems.log(logger, logging.WARNING, "%s", message, exc_info=None if isinstance(error, TenureError) else error)
+        problems.report(self._backend, "schedule_blocked", self.plan.name.encode(), message, lasting=True)
+
+    def _until_admitted_s(self) -> float:
+        """How long to wait before asking again whether this process has started and will stay. 0: it has."""
+        now = now_s()
+        if self._admitted_at == math.inf:
+            if self._module is not None and (not still_runs(self._module) or now > self._declared_at + LOADING_S):
+                self._module = None
+            if self._module is not None or now < self._settled_at:
+                return max(self._settled_at - now, RETRY_S / 5)
+            self._admitted_at = now
+        return 0.0
+
+    async def _step(self) -> float:
+        """Do what is due. Returns the seconds until the next step."""
+        plan, waiting_s = self.plan, self._until_admitted_s()
+        if waiting_s and self._has_announced:
+            return waiting_s
+        value, _ = await read_record(self._backend, plan.key)
+        now_ms = await self._backend.date_ms_async()  # after the read, whose fence has updated this member
+        joined_ms = min(self._joined_ms or math.inf, now_ms - int((now_s() - self._declared_at) * 1000))
+        self._joined_ms = joined_ms = int(joined_ms)
+        if value is None:
+            await self._replace(None, plan.record(Record(now_ms if self._has_announced else joined_ms, "new")))
+            return 0.0
+        last = Record.decode(plan.key, value)
+        if max(last.due_ms, last.since_ms) > now_ms + CORRECTION_MS and last.state != "running":
+            await self._begin_again(value, last, now_ms)
+            return RETRY_S
+        since_ms = last.since_ms if plan.is_that_of(last) else joined_ms
+        if not self._has_announced:  # only once, or two releases of an application would take turns
+            if not plan.is_that_of(last) and last.state != "running":
+                await self._replace(value, plan.record(replace(last, since_ms=since_ms)))
+            self._has_announced = True
+            return 0.0
+        if last.state == "running":
+            return await self._compete(value, replace(last, attempt=last.attempt + 1), None)
+        return await self._start_if_due(value, max(last.due_ms, since_ms), since_ms, now_ms)
+
+    async def _start_if_due(self, seen: bytes, after_ms: int, since_ms: int, now_ms: int) -> float:
+        plan = self.plan
+        admitted_ms = now_ms - int((now_s() - self._admitted_at) * 1000)
+        due_ms = plan.due(after_ms, now_ms, (self._joined_ms or admitted_ms, admitted_ms))
+        is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
+        if due_ms is None and not is_asked:
+            return (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
+        wanted = Record(max(now_ms, after_ms + 1) if due_ms is None else due_ms, "running", 1, since_ms=since_ms)
+        return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
+
+    async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
+        """Drop a record from the future, which would block all runs until then."""
+        if await self._replace(seen, self.plan.record(Record(now_ms, "new"))):
+            dates = (date_of(one, self.plan.zone) for one in (max(last.due_ms, last.since_ms), now_ms))
+            text = "schedule %r begins again: its record is of %s, but the group's date is now %s"
+            problems.log(logger, logging.WARNING, text, self.plan.name, *dates)
+
+    async def _compete(self, seen: bytes, wanted: Record, request: bytes | None) -> float:
+        """Start the attempt `wanted` if the lock is free and the record still equals `seen`."""
+        if is_main_process():  # the program has started gunicorn after its declarations
+            return MAX_SLEEP_S
+        if self._loop is not None and not self._loop.is_running():
+            return RETRY_S  # leave the run to a process that can make it
+        if len(self._overdue) >= MAX_OVERDUE:
+            raise TenureError(f"{MAX_OVERDUE} runs in this process have not returned: restart it, and mend the job")
+        keeper, claim = (
+            renewals(),
+            Claim(Terms(self._backend, self.plan.key, self.plan.ttl), Block(Entry(), reenters=False)),
+        )
+        self._is_competing = True
+        try:
+            keeper.add(claim)
+            await claim.take_async(now_s())
+            keeper.keep(claim)
+            try:
+                if wanted.attempt > self.plan.attempts:
+                    await self._give_up(seen, wanted)
+                    return 0.0
+                return await self._attempt(seen, replace(wanted, token=claim.token), request, claim)
+            finally:
+                claim.end()
+                with contextlib.suppress(TenureError):  # it expires anyway
+                    await self._backend.send_async(claim.request(locks.GIVE_BACK), claim.leave_s)
+                claim.may_be_held = False
+        except LockHeld:
+            return RETRY_S
+        finally:
+            keeper.abandon(claim)
+            self._is_competing = False
+            self.idle.ring()
+
+    async def _give_up(self, seen: bytes, wanted: Record) -> None:
+        if await self._replace(seen, replace(wanted, state="failed", attempt=wanted.attempt - 1, error=INTERRUPTED)):
+            due = date_of(wanted.due_ms, self.plan.zone)
+            problems.log(
+                logger, logging.ERROR, "schedule %r: the run of %s failed: %s", self.plan.name, due, INTERRUPTED
+            )
+
+    async def _attempt(self, seen: bytes, record: Record, request: bytes | None, claim: Claim) -> float:
+        plan = self.plan
+        if not self.is_wanted():
+            return 0.0
+        written = await replace_record(self._backend, plan.key, seen, record, dropping=request)
+        if written is None or claim.is_lost():
+            return 0.0
+        run = Run(date_of(record.due_ms, plan.zone), record.attempt, record.token, Loss(claim.terms, claim), Flag())
+        if run.attempt > 1:
+            text = "schedule %r: starting the run of %s again: %s"
+            problems.log(logger, logging.WARNING, text, plan.name, run.due, INTERRUPTED)
+        try:
+            outcome = await self._run(Job(plan.name, self._call, run, self._loop, plan.time_limit_s))
+        except RuntimeError:  # no thread could be started, so this was no attempt
+            await self._replace(written, replace(record, attempt=record.attempt - 1))
+            raise
+        if outcome.state == "interrupted":
+            return RETRY_S  # its loop is probably closing, and must not get the next attempt
+        await self._replace(written, replace(record, state=outcome.state, error=outcome.error))
+        return 0.0
+
+    async def _run(self, job: Job) -> Outcome:
+        limit_s = self.plan.time_limit_s
+        self._job = job
+        try:
+            if self._is_stopped:
+                job.run.stopping.set()
+            task = background().create_task(background().hosted(f"tenure-schedule-{self.plan.name}", job))
+            await asyncio.wait([task], timeout=None if limit_s == math.inf else limit_s)
+            return task.result() if task.done() else self._leave_behind(job, task)
+        finally:
+            self._job = None
+
+    def _leave_behind(self, job: Job, task: asyncio.Task[Outcome]) -> Outcome:
+        """Python cannot stop a thread. So the function is told, and the schedule goes on without it."""
+        name, error = self.plan.name, f"it has exceeded its time limit of {self.plan.time_limit_s:g} s"
+        job.run.stopping.set()
+        job.run.lost.set()
+        self._overdue.add(task)
+        task.add_done_callback(self._overdue.discard)
+        message = f"schedule {name!r}: the run of {job.run.due} failed: {error}"
+        problems.log(logger, logging.ERROR, "%s", message)
+        problems.report(self._backend, "job_overdue", name.encode(), message, lasting=False)
+        return Outcome("failed", error)
+
+    async def _replace(self, expected: bytes | None, record: Record) -> bytes | None:
+        return await replace_record(self._backend, self.plan.key, expected, record)
