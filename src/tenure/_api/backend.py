@@ -15,7 +15,7 @@ from tenure._api.changes import page_of, range_around
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from tenure._api.changes import ChangePage, Place
     from tenure._store.reading import View
@@ -114,6 +114,10 @@ class Backend(ABC):
         It also points `lease_source` at that replica.
         """
         return None
+
+    def notices(self) -> Mapping[str, str]:
+        """Return what the replica's member tells operators, by code. It may wait a little."""
+        return {}
 
     def watched_view(self) -> View | None:
         """Like `view`, but raise `Closed` if no more changes can be expected."""

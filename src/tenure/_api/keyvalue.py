@@ -279,8 +279,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         Raises:
             Compacted: the changes since then are no longer kept, the store was flushed, or `after` is beyond the
                 store's version, as after a restore: begin with a snapshot.
-            Closed: the member was closed.
-            NotLeader: the member was removed from the group.
+            Closed: the member was closed, or removed from its group.
         """
         return Watch(self._groups.only("watch"), key_bytes(prefix), after)
 

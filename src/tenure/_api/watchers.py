@@ -23,7 +23,7 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.waiting import Bell
-from tenure.errors import Compacted, NotLeader, OutcomeUnknown, Overloaded, TenureError, Timeout
+from tenure.errors import Closed, Compacted, NotLeader, OutcomeUnknown, Overloaded, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -240,15 +240,14 @@ class Watchers:
         while True:
             await asyncio.sleep(CONFIRM_S)
             began = now_s()
-            try:
-                with contextlib.suppress(*PASSING):
+            # The reader learns of a member's end, and a shared store gets another.
+            with contextlib.suppress(TenureError, RuntimeError):
+                try:
                     if (age_s := await reads.replica_age_async(self._backend, CONFIRM_S)) is not None:
                         self.confirmed_at = max(self.confirmed_at, began - age_s)
-            except NotLeader as error:
-                self._fail(error)
-                return
-            except TenureError:  # the reader learns of a member's end, and a shared store gets another
-                continue
+                except (Timeout, NotLeader):
+                    if removal := (await background().aside(self._backend.notices)).get("removed"):
+                        self._fail(Closed(f"no more changes arrive here, since {removal}"))
 
     def _remove_all(self) -> list[Subscription]:
         subscriptions = [one for same in self._live.values() for one in same]

@@ -16,6 +16,8 @@ from tenure._store.lease_reads import ReaderCell
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from tenure._shared.directory import SharedDirectory
     from tenure._store.attached import Reader
     from tenure.engine._arguments import MemberArguments
@@ -61,6 +63,10 @@ class MappedBackend(SocketBackend):
         """The holder may have changed since the fence, and a new one may still be replaying its log."""
         reader = self._reader()
         return reader if reader is not None and reader.wait_applied(index, PASS_S) else None
+
+    def notices(self) -> Mapping[str, str]:
+        """See `Backend`."""
+        return {one.code: one.message for one in self.ask_holder("status").notices}
 
     def watched_view(self) -> Reader | None:
         """See `Backend`."""

@@ -141,6 +141,10 @@ class MemberBackend(Backend):
         coordinator, machine = self._current
         return None if leased and coordinator.try_lease_read() is None else machine.view
 
+    def notices(self) -> Mapping[str, str]:
+        """See `Backend`."""
+        return {one.code: one.message for one in self._coordinator.engine.status().notices}
+
     def watched_view(self) -> View:
         """See `Backend`."""
         coordinator, machine = self._current

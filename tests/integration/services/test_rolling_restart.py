@@ -23,7 +23,7 @@ from tests.ports import free_addresses
 from tests.slowness import took_less
 
 import tenure
-from tenure._api.services.schedules import Record
+from tenure._api.services.schedule_records import Record
 
 pytestmark = [pytest.mark.long, pytest.mark.figures, pytest.mark.timeout(240)]
 

@@ -1,10 +1,12 @@
 """Schedules: each run starts once, unless its process dies."""
 
 import asyncio
+import contextlib
 import itertools
 import queue
 import signal
 import sys
+import threading
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -12,8 +14,12 @@ import pytest
 from tests.integration.cli.processes import wait_until
 
 import tenure
+from tenure._api import problems
+from tenure._api.services import schedule_runner
+from tenure._api.services.jobs import caller_of
 from tenure._api.services.schedule_records import Record
-from tenure.errors import InvalidArgument, OutcomeUnknown
+from tenure._process import background
+from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
 
 from .programs import run_program
 
@@ -21,6 +27,11 @@ OFTEN = timedelta(seconds=0.1)
 RARELY = timedelta(days=20_000)  # last due in 2024, and next in 2079
 KEY = "tenure:schedule:job"
 LONG_AGO = Record(0, "done", 1, 1).encode()
+
+
+@pytest.fixture(autouse=True)
+def settled(monkeypatch):
+    monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
 
 
 def done_at(date):
@@ -67,16 +78,18 @@ def test_only_the_latest_missed_run_is_caught_up(store):
     assert runs.empty()
 
 
-def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect):
-    store, now = connect(), datetime.now(UTC).replace(microsecond=0)
-    store[KEY] = ran = done_at(now - timedelta(hours=2))
-    reads, get = queue.Queue(), store.get
-    store.get = lambda key: reads.put(key) or get(key)
-    runs, _ = collect(store, f"{now - timedelta(hours=1):%H:%M:%S}")
-    reads.get(timeout=30)
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect, is_old):
+    """A record of release 3757888 has no timetable. The cron line still has the instant of the last run."""
+    store, now = connect(), datetime.now(UTC).replace(second=0, microsecond=0)
+    ran, later = now - timedelta(hours=2), now - timedelta(hours=1)
+    record = Record(int(ran.timestamp() * 1000), "done", 1, 1, None, None if is_old else f"{ran:%H:%M}", "UTC")
+    store[KEY] = record.encode()
+    runs, schedule = collect(store, f"{later:%H:%M}" if is_old else f"{now.minute} {ran.hour},{later.hour} * * *")
+    wait_until(lambda: store.json[KEY]["since_ms"], "the new timetable is recorded")
+    assert schedule.next_run() == (later if is_old else ran) + timedelta(days=1)
     with pytest.raises(queue.Empty):
         runs.get(timeout=0.3)
-    assert get(KEY) == ran
 
 
 def test_a_changed_timetable_applies_from_now_on(connect):
@@ -104,16 +117,21 @@ def test_a_damaged_record_is_reported_and_can_be_deleted(connect, caplog, due):
     assert runs.get(timeout=30)
 
 
-def test_a_lack_of_threads_does_not_end_the_schedule(connect):
-    store = connect()
-
-    def fail_once(*arguments, **options):
-        del store.lock
+def test_a_lack_of_threads_costs_no_attempt_and_is_reported(connect, monkeypatch):
+    def fail(*arguments):
         raise RuntimeError("can't start new thread")
 
-    store.lock = fail_once
-    runs, _ = collect(store, OFTEN)
+    def is_reported():
+        return any(one.kind == "schedule_blocked" and "new thread" in one.message for one in problems.listed(backend))
+
+    store = connect()
+    backend = store._backend
+    with monkeypatch.context() as lacking:
+        lacking.setattr(background, "start_like_the_host", fail)
+        runs, _ = collect(store, OFTEN, retry=False)
+        wait_until(is_reported, "the notice")
     assert runs.get(timeout=30).attempt == 1
+    wait_until(lambda: not is_reported(), "the notice is gone")
 
 
 def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
@@ -134,6 +152,7 @@ def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
     wait_until(lambda: len(runs) > 2, "it takes part again")
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("retry", [True, False])
 def test_a_run_whose_process_is_killed(addresses, connect, retry):
     store = connect()
@@ -168,12 +187,13 @@ def test_a_lost_answer_neither_loses_nor_repeats_a_run(connect):
     store = connect()
     store[KEY] = LONG_AGO
 
-    def lose_the_answer(*arguments):
-        del store.compare_and_set
-        store.compare_and_set(*arguments)
-        raise OutcomeUnknown
+    async def lose_the_answer(request, timeout_s):
+        answer = await send(request, timeout_s)
+        if b"running" in request:
+            raise OutcomeUnknown
+        return answer
 
-    store.compare_and_set = lose_the_answer
+    send, store._backend.send_async = store._backend.send_async, lose_the_answer
     runs, schedule = collect(store, RARELY, retry=False)
     assert runs.get(timeout=30).attempt == 1
     assert finished(schedule).state == "done"
@@ -244,10 +264,11 @@ def test_a_run_that_ends_with_its_loop_is_started_again(addresses, connect):
 def test_wrong_arguments(connect):
     store = connect()
     wrong = {
-        "every": [60, "25:00", "61 * * * *", timedelta(0)],
+        "every": [-1, True, "@reboot", "25:00", "61 * * * *", timedelta(0)],
         "name": ["", 1],
         "tz": ["Mars", "../x", 1],
         "ttl": ["1"],
+        "time_limit": [0, "1"],
     }
     for name, values in wrong.items():
         for value in values:
@@ -261,3 +282,135 @@ def test_wrong_arguments(connect):
     assert store.every(RARELY, name="job")(lambda: 42)() == 42
     with pytest.raises(InvalidArgument, match="already has a schedule"):
         collect(store, RARELY)
+
+
+def test_an_optional_parameter_gets_the_run_only_by_its_name_or_annotation():
+    def by_annotation(size=5, this: tenure.Run | None = None):
+        return size, this
+
+    def by_text(*, this: "tenure.Run | None" = None):
+        return this
+
+    assert caller_of(lambda run=None: run)("run") == "run"
+    assert caller_of(lambda size=5: size)("run") == 5
+    assert caller_of(lambda anything, size=5: (anything, size))("run") == ("run", 5)
+    assert caller_of(by_annotation)("run") == (5, "run")
+    assert caller_of(by_text)("run") == "run"
+
+
+def test_a_jobs_own_cancellation_is_a_failure(connect):
+    async def serve(store):
+        @store.aio.every(RARELY, name="job")
+        async def job():
+            (helper := asyncio.create_task(asyncio.sleep(60))).cancel()
+            await helper
+
+        return await asyncio.to_thread(finished, job)
+
+    connect()[KEY] = LONG_AGO
+    last = asyncio.run(serve(connect()))
+    assert (last.state, last.attempt, last.error) == ("failed", 1, "CancelledError: ")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_schedule_goes_on_after_a_run_has_exceeded_its_time_limit(tmp_path, caplog, is_async):
+    runs, released, cancelled = queue.Queue(), threading.Event(), threading.Event()
+
+    def hang(run):
+        runs.put(run)
+        released.wait(60)
+
+    async def hang_async(run):
+        runs.put(run)
+        try:
+            await asyncio.sleep(60)
+        finally:
+            cancelled.set()
+
+    with tenure.open(tmp_path) as store:
+        store[KEY] = LONG_AGO
+        job = store.every(RARELY, name="job", time_limit=timedelta(seconds=0.1))(hang_async if is_async else hang)
+        first, last = runs.get(timeout=30), finished(job)
+        assert (last.state, last.error) == ("failed", "it has exceeded its time limit of 0.1 s")
+        assert first.stopping.is_set()
+        assert first.lost.is_set()
+        assert not is_async or cancelled.wait(30)
+        wait_until(lambda: [one.kind for one in problems.listed(store._backend)] == ["job_overdue"], "the notice")
+        job.run_now()
+        assert runs.get(timeout=30).token > first.token
+        released.set()
+    assert "exceeded its time limit" in caplog.text
+
+
+@pytest.mark.long
+def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
+    runs, _ = collect(connect(), RARELY)
+    own_runs, schedule = collect(store := connect(), RARELY, take_part=False)
+    wait_until(lambda: KEY in store, "the other process has joined")
+    next_run = schedule.next_run()
+    assert next_run.year == 2079
+    schedule.run_now()
+    assert runs.get(timeout=30).due.timestamp() == pytest.approx(time.time(), abs=60)
+    assert finished(schedule).state == "done"
+    assert (schedule.next_run(), list(store.keys())) == (next_run, [KEY.encode()])
+    assert own_runs.empty()
+    assert runs.empty()
+
+
+def test_the_variable_keeps_a_process_out_of_all_schedules(connect, monkeypatch):
+    store = connect()
+    monkeypatch.setenv("TENURE_SCHEDULES", "off")
+    runs, schedule = collect(store, OFTEN)
+    schedule.start()
+    with pytest.raises(queue.Empty):
+        runs.get(timeout=0.3)
+    assert KEY not in store
+    monkeypatch.setenv("TENURE_SCHEDULES", "of")
+    with pytest.raises(InvalidArgument, match=r"^TENURE_SCHEDULES: "):
+        schedule.start()
+    monkeypatch.delenv("TENURE_SCHEDULES")
+    schedule.start()
+    assert runs.get(timeout=30)
+
+
+def test_a_full_store_does_not_stop_a_schedule(tmp_path):
+    def fail(run):
+        runs.put(run)
+        if is_full:
+            raise ValueError("no room " * 100)
+
+    runs, is_full = queue.Queue(), False
+    with tenure.open(tmp_path, config=tenure.Config(max_memory_bytes=2 << 20)) as store:
+        job = store.every(OFTEN, name="job")(fail)
+        runs.get(timeout=30)
+        with contextlib.suppress(StoreFull):
+            for number in itertools.count():
+                store.set(f"page/{number}", bytes(100_000))
+        is_full, full_since = True, datetime.now(UTC)
+        wait_until(lambda: (last := job.last_run()).state == "failed" and last.due > full_since, "a run is recorded")
+        job.stop()
+        assert finished(job).error.startswith("ValueError: no room")
+
+
+@pytest.mark.long
+def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster, addresses, tmp_path):
+    """The run is due at the declaration, and no wait of the process makes it too late."""
+    (tmp_path / "jobs.py").write_text(
+        "import __main__, time\n"
+        "job = __main__.store.every(10, name='job', catch_up=False)(lambda run: __main__.runs.append((run, last_line)))\n"
+        "time.sleep(__main__.loading_s)\n"
+        "last_line = True\n"
+    )
+    program = f"""
+        import sys
+        sys.path.append({str(tmp_path)!r})
+        runs, loading_s = [], {{}}
+        time.sleep(-time.time() % 10)
+        began = time.time()
+        import jobs
+        time.sleep(1)
+        print([run.due.timestamp() <= began for run, _ in runs])
+    """
+    cluster.leader[KEY] = LONG_AGO
+    assert run_program(addresses, program.format(0)) == "[]\n"
+    assert run_program(addresses, program.format(6)) == "[True]\n"

@@ -3,7 +3,8 @@
 import asyncio
 import copy
 import enum
-import threading
+import queue
+import time
 from dataclasses import asdict, dataclass, field, make_dataclass, replace
 from datetime import date
 from typing import Literal
@@ -13,8 +14,14 @@ import pytest
 import redis
 from tests.integration.cli.processes import wait_until
 from tests.ports import free_addresses
+from tests.slowness import took_less
 
-from tenure.errors import Closed, InvalidArgument
+import tenure
+from tenure._api import problems
+from tenure._api.services import registry
+from tenure._api.services import settings as feeds
+from tenure.errors import Closed, InvalidArgument, Timeout
+from tenure.testing import Cluster
 
 from .programs import run_program
 
@@ -82,18 +89,17 @@ def test_no_instance_shows_half_of_a_write(store):
     assert all(low == high for low, high in built)
 
 
-def test_the_thread_survives_a_flush_and_ends_with_the_store(addresses, connect):
-    store, others = connect(), set(threading.enumerate())
+def test_settings_survive_a_flush_and_keep_their_values_when_the_store_closes(addresses, connect):
+    store = connect()
     store.json["app/seats"] = 1
     settings = store.settings("app/", Plain)
-    (thread,) = (one for one in set(threading.enumerate()) - others if one.name == "tenure-settings")
     with redis.Redis.from_url(f"redis://{addresses.split(',')[0]}") as client:
         client.flushall()
-    store.json["app/seats"] = 2
+        client.set("app/seats", "2")
     wait_until(lambda: settings.seats == 2, "it reads everything again")
     store.close()
-    wait_until(lambda: not thread.is_alive(), "the thread ends")
     assert settings.seats == 2
+    assert not tenure.feed_of(settings).is_current
 
 
 @pytest.mark.parametrize(
@@ -161,19 +167,20 @@ def test_a_child_that_is_forked_during_an_outage_has_its_parents_values_until_it
 
 
 @pytest.mark.parametrize("error", [Closed("no process has taken over"), RuntimeError("can't start new thread")])
-def test_settings_stay_current_after_a_watch_has_ended_in_an_open_store(connect, caplog, error):
+def test_settings_stay_current_after_a_watch_has_ended_in_an_open_store(addresses, connect, caplog, error):
     store = connect()
 
-    def fail_once(*arguments, **options):
-        del store.watch
+    def fail_once():
+        del store._backend.watched_view
         raise error
 
-    store.watch = fail_once
+    store._backend.watched_view = fail_once
     store.json["app/seats"] = 1
     settings = store.settings("app/", Plain)
-    store.json["app/seats"] = 2
+    wait_until(lambda: f"the settings below 'app/' may be out of date: {error}" in caplog.text, "the warning")
+    with redis.Redis.from_url(f"redis://{addresses.split(',')[0]}") as client:
+        client.set("app/seats", "2")
     wait_until(lambda: settings.seats == 2, "the change arrives")
-    assert f"the settings below 'app/' may be out of date: {error}" in caplog.text
 
 
 def test_the_functions_of_dataclasses_accept_the_object(connect):
@@ -182,3 +189,187 @@ def test_the_functions_of_dataclasses_accept_the_object(connect):
     settings = store.settings("app/", Plain)
     assert asdict(settings) == asdict(Plain(1))
     assert replace(settings, beta=True) == Plain(1, beta=True)
+
+
+def invalid_keys(store):
+    return [one.subject for one in problems.listed(store._backend) if one.kind == "setting_invalid"]
+
+
+@pytest.mark.parametrize("model", [Plain, Validated])
+@pytest.mark.parametrize("bad", [b"5O", b"[" * 100_000, b'"\\ud800"', b"\xff"])
+def test_a_bad_value_affects_only_its_own_field_and_is_reported(connect, model, bad, caplog):
+    store, prefix = connect(), f"{model.__name__}{len(bad)}/"
+    store.set_many({prefix + "seats": b"3", prefix + "beta": bad})
+    settings = store.settings(prefix, model)
+    feed = tenure.feed_of(settings)
+    assert settings == model(seats=3)
+    assert list(feed.errors) == ["beta"]
+    assert f"'{prefix}beta' is invalid, and its field keeps its default" in caplog.text
+
+    store.set_many({prefix + "seats": bad, prefix + "beta": b"true", prefix + "version": b"2"})
+    assert settings == model(seats=3, beta=True, version="2")
+    assert list(feed.errors) == ["seats"]
+    wait_until(lambda: invalid_keys(store) == [prefix.encode() + b"seats"], "the group has one notice")
+
+    del store[prefix + "seats"]
+    assert (settings.seats, list(feed.errors)) == (3, ["seats"])
+    store.json[prefix + "seats"] = 4
+    assert (settings.seats, feed.errors) == (4, {})
+    wait_until(lambda: not invalid_keys(store), "the notice is gone")
+
+
+@dataclass
+class Span:
+    low: int = 0
+    high: int = 10
+    name: str = ""
+
+    def __post_init__(self):
+        if self.low > self.high:
+            raise ValueError("low is above high")
+
+
+def test_all_fields_keep_their_values_if_a_validator_across_fields_fails(store):
+    store.json.set_many({"span/low": 20, "span/name": "first"})
+    settings = store.settings("span/", Span)
+    assert settings == Span()
+    store.json["span/high"] = 30
+    assert settings == Span(20, 30, "first")
+    store.json.set_many({"span/high": 5, "span/name": "second"})
+    assert settings == Span(20, 30, "first")
+    assert list(errors := tenure.feed_of(settings).errors) == ["high", "name"]
+    assert "low is above high" in errors["high"]
+    store.json["span/high"] = 20
+    wait_until(lambda: not invalid_keys(store), "the notices are gone")
+
+
+def test_strict_settings_refuse_to_start_and_change_all_or_nothing(tmp_path):
+    with tenure.open(tmp_path) as store:
+        store["span/low"] = b"x"
+        with pytest.raises(InvalidArgument, match="low: "):
+            store.settings("span/", Span, strict=True)
+        del store["span/low"]
+        settings = store.settings("span/", Span, strict=True)
+        store.set_many({"span/low": b"x", "span/name": b"new"})
+        assert settings == Span()
+
+
+def test_a_process_sees_each_kind_of_its_own_writes_at_once(store):
+    settings = store.settings("span/", Span)
+
+    async def write():
+        await store.aio.increment("span/high")
+        assert settings.high == 11
+        await store.aio.run(lambda transaction: transaction.json.set("span/low", 1))
+        assert settings.low == 1
+
+    asyncio.run(write())
+    store.run(lambda transaction: transaction.json.set("span/low", 2))
+    assert settings.low == 2
+    store.delete("span/low", "span/high")
+    assert settings == Span()
+
+
+def test_callbacks_get_each_change_and_may_write_or_fail(store, caplog):
+    feed, changes = tenure.feed_of(store.settings("span/", Span)), queue.Queue()
+    feed.on_change(lambda before, after: 1 / 0)
+
+    @feed.on_change
+    def name_it(before, after):
+        changes.put((before, after))
+        store.json["span/name"] = "named"
+
+    store.json["span/low"] = 1
+    assert changes.get(timeout=30) == (Span(), Span(1))
+    assert changes.get(timeout=30) == (Span(1), Span(1, name="named"))
+    assert "ZeroDivisionError" in caplog.text
+    with pytest.raises(InvalidArgument, match=r"^callback: "):
+        feed.on_change(lambda: None)
+    with pytest.raises(InvalidArgument, match=r"^settings: "):
+        tenure.feed_of(Span())
+
+
+def test_a_coroutine_callback_runs_on_its_loop(connect):
+    async def serve(store):
+        loops = asyncio.Queue()
+
+        @tenure.feed_of(await store.settings("span/", Span)).on_change
+        async def changed(before, after):
+            loops.put_nowait(asyncio.get_running_loop())
+
+        await store.json.set("span/low", 1)
+        assert await loops.get() is asyncio.get_running_loop()
+
+    asyncio.run(serve(connect().aio))
+
+
+@pytest.mark.parametrize("model", [Plain, Validated])
+def test_a_copy_shares_no_list_with_the_live_settings(connect, model):
+    store = connect()
+    store.json.set_many({"app/seats": 1, "app/hosts": ["a"]})
+    settings = store.settings("app/", model)
+    copy.copy(settings).hosts.append("b")
+    assert settings.hosts == ["a"]
+
+
+def test_settings_start_without_a_majority_and_follow_later(caplog, monkeypatch):
+    monkeypatch.setattr(registry, "START_S", 0.3)
+    with Cluster(2) as cluster:
+        cluster.leader.json["span/low"] = 1
+        store = cluster.stores[1]
+        assert store["span/low"] == b"1"
+        cluster.stop(2, graceful=False)
+        wait_until(lambda: store.coordinator.try_lease_read() is None, "the lease ends")
+        began = time.monotonic()
+        own, defaults = store.settings("span/", Span), store.settings("other/", Span)
+        took_less(time.monotonic() - began, 1)
+        assert (own, defaults) == (Span(1), Span())
+        assert "they have this member's own copy" in caplog.text
+        assert "they have their defaults" in caplog.text
+        feed = tenure.feed_of(defaults)
+        assert not feed.is_current
+        assert not feed.wait(0.05)
+        for model, strict in ((Span, True), (Plain, False)):  # `Plain` has a field without a default
+            with pytest.raises(Timeout):
+                store.settings("third/", model, strict=strict, timeout=0.05)
+
+        cluster.start(2)
+        assert feed.wait(40)
+        assert feed.is_current
+        with monkeypatch.context() as another_process:
+            another_process.setattr(registry.own_writes, "followers", {})
+            cluster.stores[2].json["other/low"] = 2
+        wait_until(lambda: defaults.low == 2, "the change arrives")
+
+
+@pytest.mark.long
+def test_settings_say_when_they_have_lost_the_group(caplog):
+    with Cluster(2) as cluster:
+        feed = tenure.feed_of(cluster.stores[1].settings("span/", Span))
+        time.sleep(feeds.STALE_S + 1)
+        assert feed.is_current, "an idle group is not a lost one"
+        cluster.stop(2, graceful=False)
+        wait_until(lambda: "may be out of date" in caplog.text, "the warning", 30)
+        assert not feed.is_current
+        cluster.start(2)
+        wait_until(lambda: feed.is_current, "the group is back", 40)
+        wait_until(lambda: any("current again" in one.message for one in problems.listed(feed._backend)), "a notice")
+
+
+def test_looking_at_settings_in_a_child_starts_nothing(addresses):
+    program = """
+        import gc
+        from dataclasses import make_dataclass
+        model = make_dataclass("Model", [("n", int, 0)])
+        settings = store.settings("app/", model)
+        if os.fork():
+            assert os.wait()[1] == 0
+        else:
+            counts = lambda: (len(os.listdir("/proc/self/task")), len(os.listdir("/proc/self/fd")))
+            before = counts()
+            assert sum(isinstance(one, model) for one in gc.get_objects()) >= 1
+            repr(settings), dir(settings), hasattr(settings, "acquire"), settings == 1
+            assert counts() == before
+            assert settings.n == 0 and counts() != before
+    """
+    run_program(addresses, program)

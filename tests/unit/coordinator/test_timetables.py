@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tenure._api.services.schedules import Plan
+from tenure._api.services.schedule_plans import Plan
 from tenure._api.services.timetables import date_of, instant_of, latest_due, timetable_of, zone_of
 
 BERLIN = zone_of("Europe/Berlin")
@@ -26,6 +26,12 @@ def at(text):
         ("02:30", "2026-10-25T02:10+01:00", "2026-10-26T02:30+01:00"),
         ("30 2 * * *", "2026-10-25T02:10+01:00", "2026-10-26T02:30+01:00"),
         ("0 9 * * MON", "2026-01-01T00:00+01:00", "2026-01-05T09:00+01:00"),
+        ("@hourly", "2026-10-25T02:10+02:00", "2026-10-25T02:00+01:00"),
+        ("@daily", "2026-03-29T00:00+01:00", "2026-03-30T00:00+02:00"),
+        ("@weekly", "2026-01-01T00:00+01:00", "2026-01-04T00:00+01:00"),
+        ("@monthly", "2026-01-01T00:00+01:00", "2026-02-01T00:00+01:00"),
+        ("@yearly", "2026-01-01T00:00+01:00", "2027-01-01T00:00+01:00"),
+        (900, "2026-01-01T00:07+01:00", "2026-01-01T00:15+01:00"),
         (timedelta(minutes=15), "2026-01-01T00:07+01:00", "2026-01-01T00:15+01:00"),
     ],
 )
@@ -56,5 +62,6 @@ def test_bisection_finds_the_run_that_stepping_finds(every, elapsed):
 @pytest.mark.parametrize(("every", "grace_ms"), [("03:00", 60_000), (timedelta(seconds=1), 500)])
 def test_without_catch_up_a_late_run_is_skipped(every, grace_ms):
     plan, due = Plan(every, "job", "UTC", catch_up=False, retry=True, ttl=10), at("2026-01-01T03:00Z")
-    assert plan.due(0, due + grace_ms) == due
-    assert plan.due(0, due + grace_ms + 1) is None
+    assert plan.due(0, due + grace_ms, (0, 0)) == due
+    assert plan.due(0, due + grace_ms + 1, (0, 0)) is None
+    assert plan.due(0, due + grace_ms + 1, (due - 5, due + 1)) == due, "the process was starting meanwhile"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tenure._api.codec_python import locks as portable
 from tenure._api.repetitions import as_repetition
 from tenure._store import transaction
 from tenure._store.deduplication import encode as once
@@ -85,3 +86,14 @@ def test_what_is_no_request_changes_nothing(group):
         with pytest.raises(ValueError, match="evaluating"):
             group.host.propose(damaged)
     assert group.machine.version == 0
+
+
+def test_a_request_may_have_a_note_that_is_not_too_long(group):
+    noted = encode(TAKE, b"nightly", 1, 1000, 0, b"7@web")
+    assert noted == portable.encode(TAKE, b"nightly", 1, 1000, 0, b"7@web")
+    token = decode(group.host.propose(noted, FIRST_MS))
+    assert decode(group.host.propose(as_repetition(noted), FIRST_MS)) == group.ask(KEEP, 1) == token > 0
+    assert group.ask(TAKE, 2) == 0
+    for malformed in (noted[:-1], noted + b"\0", portable.encode(TAKE, b"other", 1, 1000, 0, bytes(1025))):
+        with pytest.raises(ValueError, match="malformed"):
+            group.host.propose(malformed, FIRST_MS)

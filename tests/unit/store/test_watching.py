@@ -180,3 +180,34 @@ def test_a_watcher_moves_to_a_member_that_replays_more_than_its_journal_keeps(gr
     replay(successor)
     successor.write(b"SET", b"k", b"v")
     assert seen(watcher) == [(b"k", b"v")]
+
+
+@pytest.mark.parametrize(
+    "written",
+    [
+        {b"a/large": bytes(5 << 20), b"z/small": b""},
+        {b"%c/%06d" % (b"az"[number % 2], number): bytes(20) for number in range(100_000)},
+        {b"a/" + bytes(200) + b"%d" % number: bytes(1 << 20) for number in range(3)},
+    ],
+    ids=["one large value", "many keys", "long keys"],
+)
+def test_an_entry_that_is_too_large_for_the_journal_ends_only_the_watchers_of_its_keys(group, written):
+    last = max(written)
+    other = Watcher(group.machine, 0, first=b"m/", end=b"m0")
+    concerned = [
+        Watcher(group.machine, 0, first=first, end=end) for first, end in ((b"a/", b"a0"), (last, last + b"\0"))
+    ]
+    group.write(b"MSET", *(word for pair in written.items() for word in pair))
+    group.write(b"SET", b"m/flag", b"on")
+    assert seen(other) == [(b"m/flag", b"on")]
+    for watcher in concerned:
+        with pytest.raises(Forgotten):
+            watcher.take()
+
+
+def test_a_watcher_of_prefixes_passes_over_the_keys_between_them(group):
+    watcher = Watcher(group.machine, 0, prefixes=frozenset({b"a", b"c/1"}))
+    group.write(b"MSET", b"a1", b"", b"b", b"", b"c/", b"", b"c/12", b"")
+    group.write(b"SET", b"b", b"")
+    assert [key for key, _ in seen(watcher)] == [b"a1", b"c/12"]
+    assert watcher.place[0] == group.machine.version

@@ -157,13 +157,12 @@ def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
 
 
 def stands_for_run(parameter: inspect.Parameter) -> bool:
-    """A default that is not None shows another purpose, as in `lambda run=run: ...`."""
     hint = parameter.annotation
     if isinstance(hint, str):
         is_annotated = NAMES_RUN.search(hint) is not None
     else:
         is_annotated = hint is Run or Run in getattr(hint, "__args__", ())
-    return is_annotated or (parameter.name == "run" and parameter.default in (None, parameter.empty))
+    return is_annotated or parameter.name == "run"
 
 
 def accepts(signature: inspect.Signature, /, *arguments: object, **named: object) -> bool:

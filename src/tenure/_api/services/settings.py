@@ -395,7 +395,7 @@ class Feed(Generic[M]):
         return False
 
     def _report_stale(self, follower: Follower, cause: str, unexpected: Exception | None = None) -> None:
-        if follower.stale_since is None:
+        if follower.stale_since is None and not self._is_closed():
             follower.stale_since = now_s()
             message = f"the settings below {self._name!r} may be out of date: {cause}"
             trace = None if isinstance(unexpected, TenureError) else unexpected

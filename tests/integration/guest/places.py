@@ -1,0 +1,218 @@
+"""Disturbs each public call at each place in turn, and checks that the call still works afterwards.
+
+    python -m tests.integration.guest.places WAY DISTURBANCE DIRECTORY ADDRESS SEED PLACES
+
+A place is where CPython runs signal handlers and the collector: on entry of a Python function, and after a C function
+has returned. PLACES is how many of them are chosen for each call; 0: all.
+"""
+
+import asyncio
+import contextlib
+import copy
+import dataclasses
+import faulthandler
+import gc
+import itertools
+import logging
+import os
+import random
+import sys
+import threading
+import traceback
+
+LIMIT_S = 20
+Flags = dataclasses.make_dataclass("Flags", [("number", int, 0)])
+numbers = itertools.count(1)
+
+
+class Calls:
+    """Each makes a whole use of one call, and checks its result. `nested`: the same call is under way in this thread."""
+
+    def __init__(self, store):
+        self.store = store
+        self.flags = store.settings("flags/", Flags)
+        self.shared_lock = store.lock("shared", ttl=600, timeout=LIMIT_S)
+
+    def name(self):
+        return f"{os.getpid()}-{next(numbers)}"
+
+    def set_and_get(self, nested):
+        self.store.set(key := self.name(), b"1", ex=60)
+        assert self.store.get(key) == b"1"
+        assert list(self.store.items(key, limit=1)) == [(key.encode(), b"1")]
+
+    def increment(self, nested):
+        assert self.store.increment(self.name(), ex=60) == 1
+
+    def run(self, nested):
+        key = self.name()
+        self.store.run(lambda transaction: transaction.set(key, transaction.get(key, b"2"), ex=60))
+        assert self.store.get_many([key]) == [b"2"]
+
+    def lock(self, nested):
+        """The TTL is so long that a lock which was left behind would make the next call fail."""
+        with self.store.lock(self.name() if nested else "one", ttl=600, timeout=LIMIT_S) as lock:
+            assert lock.token
+
+    def one_lock_object(self, nested):
+        with self.store.lock(self.name()) if nested else self.shared_lock as lock, lock:
+            assert not lock.lost.is_set()
+
+    def acquire(self, nested):
+        lock = self.store.lock(self.name()).acquire()
+        assert lock.owner().pid == os.getpid()
+        lock.release()
+
+    def watch(self, nested):
+        with self.store.watch(key := self.name() + "/") as changes:
+            self.store.set(key, b"3", ex=60)
+            assert changes.next(LIMIT_S).value == b"3"
+
+    def new_settings(self, nested):
+        self.store.set((prefix := self.name() + "/") + "number", b"4")
+        flags = self.store.settings(prefix, Flags, timeout=LIMIT_S)
+        assert copy.copy(flags) == Flags(4)
+
+    def change_of_settings(self, nested):
+        import tenure
+
+        before = self.flags.number
+        self.store.increment("flags/number")
+        assert tenure.feed_of(self.flags).wait(LIMIT_S)
+        assert self.flags.number > before
+
+    def limit(self, nested):
+        assert self.store.limit(self.name(), 5, per=60, timeout=LIMIT_S)
+        assert self.store.limit(self.name(), 10**6, per=60, timeout=LIMIT_S)
+        assert self.store.limit("many", 10**6, per=60, timeout=LIMIT_S)
+
+    def every(self, nested):
+        schedule = self.store.every("@yearly", name=self.name())(lambda: None)
+        assert schedule.last_run() is None
+        schedule.stop()
+
+    def with_asyncio(self, nested):
+        async def use(store, key):
+            async with store.watch(key) as changes, store.lock("async", ttl=600, timeout=LIMIT_S):
+                await store.set(key, b"5", ex=60)
+                assert await store.get(key) == (await changes.next(LIMIT_S)).value == b"5"
+                assert await store.limit(key, 5, per=60, timeout=LIMIT_S)
+
+        if nested:  # a signal handler cannot await
+            self.lock(nested)
+        else:
+            asyncio.run(use(self.store.aio, self.name() + "/"))
+
+
+def leave_garbage(store):
+    """A watch and the block of a lock that only the collector can end."""
+
+    def block():
+        with store.lock("garbage", ttl=600, timeout=LIMIT_S):
+            yield
+
+    cycle = [store.watch("garbage/"), block()]
+    next(cycle[1])
+    cycle.append(cycle)
+
+
+def fork(call, children):
+    if pid := os.fork():
+        children.append(pid)
+        return
+    try:
+        threading.Timer(3 * LIMIT_S, os._exit, (2,)).start()
+        call(nested=True)
+        in_another_thread(call, nested=True)
+    except BaseException:  # noqa: BLE001
+        traceback.print_exc()
+        os._exit(1)
+    os._exit(0)
+
+
+def in_another_thread(call, nested=False):
+    done = []
+    thread = threading.Thread(target=lambda: done.append(call(nested=nested)), daemon=True)
+    thread.start()
+    thread.join(2 * LIMIT_S)
+    assert done, "the call does not work in another thread"
+
+
+class Disturbed(KeyboardInterrupt):
+    """asyncio treats it as Ctrl-C."""
+
+
+def disturb(call, place, action):
+    """Make the call, and do `action` at a place. Returns the number of places that were passed."""
+    passed = 0
+
+    def profile(frame, event, argument):
+        nonlocal passed
+        if event in ("call", "c_return") and is_ours(frame):
+            passed += 1
+            if passed == place:
+                action()
+
+    with contextlib.suppress(Disturbed):
+        try:
+            sys.setprofile(profile)
+            call(nested=False)
+        finally:
+            sys.setprofile(None)
+    return passed
+
+
+def is_ours(frame):
+    """Whether tenure's code runs, or what it has called. An event loop itself does not survive every interruption."""
+    while frame is not None and not (name := frame.f_globals.get("__name__", "")).startswith(("asyncio.", "__main__")):
+        if name.startswith("tenure."):
+            return True
+        frame = frame.f_back
+    return False
+
+
+def main(way, disturbance, directory, address, seed, most):
+    import concurrent.futures.thread  # noqa: F401 - the standard library keeps its hooks
+
+    os.register_at_fork = lambda **hooks: None  # tenure must notice a fork without them
+    import tenure
+
+    store = tenure.connect(address) if way == "connect" else tenure.open(directory, shared=way == "shared")
+    logging.getLogger("tenure").setLevel(logging.ERROR)
+    sys.unraisablehook = lambda raised: isinstance(raised.exc_value, Disturbed) or sys.__unraisablehook__(raised)
+    calls, chance, children, count = Calls(store), random.Random(seed), [], 0
+    gc.freeze()
+    gc.disable()
+
+    def interrupt():
+        raise Disturbed
+
+    for name in [name for name in vars(Calls) if name != "name" and not name.startswith("_")]:
+        call = getattr(calls, name)
+        actions = {
+            "interrupt": interrupt,
+            "collect": gc.collect,
+            "nest": lambda call=call: call(nested=True),
+            "fork": lambda call=call: fork(call, children),
+        }
+        call(nested=False)
+        places = range(1, disturb(call, 0, None) + 1)
+        for place in chance.sample(places, min(int(most), len(places))) if int(most) else places:
+            print(name, place, flush=True)
+            faulthandler.dump_traceback_later(4 * LIMIT_S, exit=True)
+            if disturbance == "collect":
+                leave_garbage(store)
+            disturb(call, place, actions[disturbance])
+            if disturbance == "collect" or name == "with_asyncio":  # a task that was interrupted is part of a cycle
+                gc.collect()
+            call(nested=False)
+            in_another_thread(call)
+            while children:
+                assert os.waitpid(children.pop(), 0)[1] == 0, "the call does not work in the child"
+            count += 1
+    store.close()
+    print("places:", count)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,107 @@
+"""Waiting costs no thread and no descriptor for each waiter, and a write wakes only those whom it concerns."""
+
+import asyncio
+import contextlib
+import os
+import threading
+import time
+from datetime import timedelta
+
+import pytest
+from tests.integration.cli.processes import wait_until
+from tests.slowness import took_less
+from tests.threads import threads_of
+
+import tenure
+
+FEW = 24  # the member of `connect` runs in this process, so both ends of a connection count
+
+
+@pytest.fixture(params=["open", "shared", "connect"])
+def store(request, tmp_path):
+    with contextlib.ExitStack() as stack:
+        member = tenure.open(tmp_path / "data", shared=request.param == "shared", redis="127.0.0.1:0")
+        stack.enter_context(member)
+        if request.param == "connect":
+            stack.enter_context(connected := tenure.connect(member.engine.redis_address))
+        chosen = connected if request.param == "connect" else member
+        chosen.waiting = lambda: member.engine.status().counters["waiting"]
+        yield chosen
+
+
+def counts():
+    return len(threads_of()), len(os.listdir("/proc/self/fd"))
+
+
+@pytest.mark.long(keep=1)
+def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descriptors(store):
+    async def first_change(number):
+        async with store.aio.watch(f"inbox/{number}/") as changes:
+            ready.append(number)
+            return (await anext(changes)).value
+
+    async def take_turn():
+        async with store.aio.lock("popular", ttl=600):
+            pass
+
+    async def crowd():
+        held = [await store.aio.lock(f"held/{number}", ttl=6).acquire() for number in range(300)]
+        for number in range(300):
+            store.every(timedelta(days=20_000), name=f"job {number}")(lambda: None)
+        watchers = [asyncio.create_task(first_change(number)) for number in range(1000)]
+        async with store.aio.lock("popular", ttl=600):
+            waiters = [asyncio.create_task(take_turn()) for _ in range(1000)]
+            await asyncio.to_thread(wait_until, lambda: store.waiting() == len(ready) == 1000, "all wait", 60)
+            await asyncio.sleep(1)  # the held locks are renewed
+            during = counts()
+        await store.aio.set_many({f"inbox/{number}/mail": b"%d" % number for number in range(1000)})
+        assert await asyncio.gather(*watchers) == [b"%d" % number for number in range(1000)]
+        await asyncio.gather(*waiters)
+        assert not any(lock.lost.is_set() for lock in held)
+        return during
+
+    ready = []
+    store["warm"] = b""
+    before = counts()
+    during = asyncio.run(crowd())
+    assert during[0] - before[0] < 8
+    assert during[1] - before[1] < FEW
+
+
+@pytest.mark.long
+def test_threads_that_wait_for_a_lock_share_descriptors(store):
+    def take_turn():
+        with store.lock("popular", ttl=600):
+            served.append(None)
+
+    served, threads = [], [threading.Thread(target=take_turn) for _ in range(1000)]
+    before = counts()
+    with store.lock("popular", ttl=600):
+        for thread in threads:
+            thread.start()
+        wait_until(lambda: store.waiting() == 1000, "all wait", 60)
+        during = counts()
+    for thread in threads:
+        thread.join()
+    assert len(served) == 1000
+    assert during[0] - before[0] < 1000 + 8
+    assert during[1] - before[1] < 2 * 64 + FEW  # so many threads may have a connection to themselves
+
+
+@pytest.mark.figures
+def test_an_unrelated_write_costs_the_same_with_many_watchers(store):
+    def cost_s(watchers):
+        with contextlib.ExitStack() as stack:
+            for number in range(watchers):
+                stack.enter_context(store.watch(f"{'az'[number % 2]}/{number}/"))
+            time.sleep(1)
+            before = time.process_time()
+            for _ in range(200):
+                store.increment("m/visits")
+                time.sleep(0.005)
+            return time.process_time() - before
+
+    costs = [(cost_s(10), cost_s(1000)) for _ in range(3)]
+    few_s, many_s = map(min, zip(*costs, strict=True))
+    print(f"1,000 watchers against 10: {many_s / few_s:.2f}")
+    took_less(many_s, 1.2 * few_s)

@@ -1,0 +1,199 @@
+"""Closing and exiting are orderly: runs finish first, and locks are given back once their blocks have ended."""
+
+import asyncio
+import subprocess
+import sys
+import textwrap
+import threading
+import time
+
+import pytest
+from tests.integration.cli.processes import environment, wait_until
+from tests.slowness import took_less
+
+import tenure
+from tenure._api.services.schedule_records import Record
+from tenure.errors import Closed, LockHeld
+
+KEY = "tenure:schedule:job"
+HEAD = """
+import sys, threading, time, tenure
+from concurrent.futures import ThreadPoolExecutor
+from tenure._api.services import schedule_runner
+schedule_runner.SETTLING_S = 0
+store = tenure.open(sys.argv[1], shared=True) if sys.argv[2] == "shared" else tenure.connect(sys.argv[2])
+ready = threading.Event()
+"""
+
+
+@pytest.fixture
+def member(tmp_path):
+    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0") as store:
+        yield store
+
+
+@pytest.fixture(params=["shared", "connect"])
+def way(request, member):
+    return "shared" if request.param == "shared" else member.engine.redis_address
+
+
+@pytest.fixture
+def store(way, member, tmp_path):
+    with tenure.open(tmp_path / "data", shared=True) if way == "shared" else tenure.connect(way) as opened:
+        yield opened
+
+
+@pytest.fixture
+def run(way, tmp_path):
+    def run_to_its_end(body):
+        program = tmp_path / "program.py"
+        program.write_text(HEAD + textwrap.dedent(body))
+        command = [sys.executable, program, tmp_path / "data", way]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, env=environment(), check=True)
+        return done.stdout + done.stderr
+
+    return run_to_its_end
+
+
+def test_an_exit_gives_back_what_the_program_holds_and_lets_no_thread_take_it_again(member, run):
+    said = run("""
+        def lead():
+            while True:
+                with store.elected("scheduler", ttl=600) as term:
+                    ready.set()
+                    term.lost.wait()
+        for _ in range(2):
+            threading.Thread(target=lead, daemon=True).start()
+        ready.wait()
+        store.lock("singleton", ttl=600).acquire()
+    """)
+    assert said == ""
+    assert member.lock("singleton").owner() is None
+    with member.elected("scheduler", timeout=10):
+        pass
+
+
+@pytest.mark.long(keep=1)
+def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
+    said = run("""
+        def work():
+            with store.lock("stock", ttl=600):
+                ready.set()
+                time.sleep(60)
+        threading.Thread(target=work, daemon=True).start()
+        ready.wait()
+    """)
+    assert "the lock 'stock' stays taken until its TTL ends" in said
+    with pytest.raises(LockHeld), member.lock("stock", timeout=0):
+        pass
+
+
+@pytest.mark.long
+def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no_daemon(run):
+    said = run("""
+        runs = []
+        store.every(0.1, name="job")(runs.append)
+        def serve():
+            with store.lock("stock", ttl=3) as lock:
+                ready.set()
+                threading.main_thread().join()
+                wanted = len(runs) + 3
+                while len(runs) < wanted:
+                    time.sleep(0.01)
+                print("lost" if lock.lost.is_set() else "held")
+        threading.Thread(target=serve).start()
+        ready.wait()
+    """)
+    assert said == "held\n"
+
+
+@pytest.mark.long(keep=1)
+def test_a_run_finishes_before_the_thread_pools_are_shut(member, run):
+    member[KEY] = Record(0, "done", 1, 1).encode()
+    said = run("""
+        @store.every(20_000 * 86_400, name="job")
+        def upload(run):
+            ready.set()
+            run.stopping.wait()
+            with ThreadPoolExecutor(1) as pool:
+                print(pool.submit(str, "uploaded").result())
+        ready.wait()
+    """)
+    assert (said, member.json[KEY]["state"]) == ("uploaded\n", "done")
+
+
+@pytest.mark.long
+def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
+    member[KEY] = Record(0, "done", 1, 1).encode()
+    said = run("""
+        broken = threading.Event()
+        @store.every(20_000 * 86_400, name="job")
+        def upload():
+            ready.set()
+            threading.main_thread().join()
+            upload.stop()
+            broken.set()
+            ThreadPoolExecutor(1).submit(str)
+        threading.Thread(target=broken.wait).start()
+        ready.wait()
+    """)
+    assert "the exit has interrupted the run" in said
+    assert member.json[KEY]["state"] == "running"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_a_child_of_multiprocessing_gives_its_locks_back(member, run, method):
+    run(f"""
+        import multiprocessing
+        def work():
+            store.lock("singleton", ttl=600).acquire()
+        if __name__ == "__main__":
+            (child := multiprocessing.get_context({method!r}).Process(target=work)).start()
+            child.join()
+            assert child.exitcode == 0
+    """)
+    assert member.lock("singleton").owner() is None
+
+
+def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member, store):
+    events = []
+
+    def work():
+        try:
+            with store.lock("stock", ttl=600) as lock:
+                events.append("entered")
+                lock.lost.wait(60)
+                events.append(member.lock("stock").owner().token == lock.token)
+        except tenure.TenureError as error:
+            events.append(type(error))
+
+    threads = [threading.Thread(target=work) for _ in range(2)]
+    for thread in threads:
+        thread.start()
+    wait_until(lambda: events and member.engine.status().counters["waiting"], "one holds it, and one waits")
+    store.close()
+    for thread in threads:
+        thread.join()
+    assert sorted(events, key=str) == [Closed, True, "entered"]
+    with member.lock("stock", timeout=10):
+        pass
+
+
+def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store):
+    async def lead(leads):
+        async with store.aio.elected("scheduler", ttl=600) as term:
+            leads.set()
+            await term.lost.wait()
+
+    async def serve():
+        async with store:
+            task = asyncio.create_task(lead(leads := asyncio.Event()))
+            await leads.wait()
+            await store.aio.lock("singleton", ttl=600).acquire()
+            began = time.monotonic()
+        took_less(time.monotonic() - began, 0.9)
+        await task
+
+    asyncio.run(serve())
+    assert member.elected("scheduler").owner() is member.lock("singleton").owner() is None

@@ -1,0 +1,57 @@
+"""A call survives an exception, the collector, a signal handler's own call and a fork, wherever they come."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.integration.cli.processes import environment
+
+import tenure
+
+CASES = [
+    (way, disturbance)
+    for way in ("shared", "connect", "open")
+    for disturbance in ("interrupt", "collect", "nest", "fork")
+    if (way, disturbance) != ("open", "fork")  # a member that is not shared stays with the parent
+]
+
+
+def check(tmp_path, way, disturbance, places):
+    """TENURE_SEED chooses another sample."""
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+        arguments = [way, disturbance, tmp_path / "data", member.engine.redis_address]
+        done = subprocess.run(
+            [
+                sys.executable,
+                "-m",
+                "tests.integration.guest.places",
+                *arguments,
+                os.environ.get("TENURE_SEED", "1"),
+                places,
+            ],
+            cwd=Path(__file__).parents[3],
+            env=environment(),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+    last = done.stdout.splitlines()[-1:]
+    assert done.returncode == 0, f"at {last}: {done.stderr}"
+    assert "Traceback" not in done.stderr, done.stderr
+    return int(last[0].removeprefix("places: "))
+
+
+@pytest.mark.long
+@pytest.mark.every_share
+@pytest.mark.parametrize(("way", "disturbance"), CASES)
+def test_a_sample_of_the_places(tmp_path, way, disturbance):
+    assert check(tmp_path, way, disturbance, "5") >= 50
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("way", "disturbance"), CASES)
+def test_every_place(tmp_path, way, disturbance):
+    assert check(tmp_path, way, disturbance, "0") > 1000

@@ -1,0 +1,146 @@
+"""A lock's calls, its errors, and what it reports. `coordinator/test_locks.py` has its clocks and its queue."""
+
+import asyncio
+import contextlib
+import gc
+import math
+import os
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from tests.integration.cli.processes import wait_until
+from tests.ports import free_addresses
+from tests.slowness import took_less
+
+import tenure
+from tenure._api import problems
+from tenure._api.locks import claims
+from tenure._process import clock
+from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
+
+HOUR = timedelta(hours=1)
+
+
+def kinds(store, name):
+    return [one.kind for one in problems.listed(store._backend) if one.subject == name]
+
+
+def test_acquire_and_release_and_who_holds_it(store):
+    lock = store.lock("export", ttl=HOUR, timeout=math.inf)
+    assert lock.owner() is None
+    assert lock.acquire() is lock
+    owner = store.lock("export").owner()
+    assert (owner.host, owner.pid, owner.token) == (socket.gethostname(), os.getpid(), lock.token)
+    assert abs(datetime.now(UTC) - owner.since) < timedelta(seconds=30)
+    assert store.lock("expor").owner() is store.elected("export").owner() is None
+    with pytest.raises(LockHeld, match="another client has the lock 'export'") as caught:
+        lock.acquire(timeout=0)
+    assert caught.value.code == "timeout"
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(lock.release).result()
+    assert lock.owner() is None
+    with pytest.raises(InvalidArgument, match="not held"):
+        lock.release()
+
+    async def use(lock):
+        await lock.acquire()
+        assert (await lock.owner()).token == lock.token
+        await lock.release()
+        return await lock.owner()
+
+    assert asyncio.run(use(store.aio.lock("export"))) is None
+
+
+def test_a_lock_as_a_decorator(store):
+    @store.lock("export")
+    def holder(extra):
+        return store.lock("export").owner().pid + extra
+
+    @store.aio.lock("export")
+    async def async_holder():
+        return (await store.aio.lock("export").owner()).pid
+
+    assert holder(1) - 1 == asyncio.run(async_holder()) == os.getpid()
+    assert store.lock("export").owner() is None
+    for function in (async_holder, lambda: (yield)):
+        with pytest.raises(InvalidArgument, match=r"^function: "):
+            store.lock("export")(function)
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared):
+    with tenure.open(tmp_path, cluster="shop", members=free_addresses([1, 2, 3]), shared=shared) as store:
+        began = time.monotonic()
+        with pytest.raises((Timeout, OutcomeUnknown)) as caught, store.lock("export", timeout=0):
+            pass
+        took_less(time.monotonic() - began, 1.2)
+        assert not isinstance(caught.value, LockHeld)
+
+
+def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
+    with tenure.open(tmp_path) as store, contextlib.ExitStack() as stack:
+        store.lock("acquired", ttl=HOUR).acquire()
+        stack.enter_context(store.lock("stacked", ttl=HOUR))
+        entered = store.lock("entered", ttl=HOUR)
+        leave = entered.__exit__
+        entered.__enter__()
+        del leave, entered
+        gc.collect()
+        with store.lock("another", ttl=0.3):  # the background thread looks at all of them
+            time.sleep(0.1)
+        assert all(store.lock(name).owner() for name in ("acquired", "stacked", "entered"))
+
+
+def test_a_holder_that_waits_for_its_own_lock_is_reported(store, caplog):
+    with store.lock("account"), pytest.raises(LockHeld), store.lock("account", timeout=0.01):
+        pass
+    assert "the lock 'account' is wanted by the code that holds it" in caplog.text
+    wait_until(lambda: kinds(store, b"account") == ["lock_waits_for_itself"], "the notice")
+
+
+def test_a_blocking_wait_for_the_lock_of_another_task_raises(store):
+    async def block():
+        with pytest.raises(InvalidArgument, match="its holder needs"), store.lock("stock"):
+            pass
+
+    async def hold():
+        async with store.aio.lock("stock"):
+            await asyncio.create_task(block())
+
+    asyncio.run(hold())
+
+
+def test_a_lock_is_renewed_while_its_event_loop_is_blocked(connect):
+    async def hold(store):
+        async with store.lock("stock", ttl=1) as lock:
+            time.sleep(1.2)  # noqa: ASYNC251
+            return lock.lost.is_set()
+
+    assert not asyncio.run(hold(connect().aio))
+
+
+def test_a_loss_is_reported_although_the_holder_never_looked(tmp_path, caplog, monkeypatch):
+    with tenure.open(tmp_path) as store:
+        lock = store.lock("stock", ttl=HOUR, timeout=0)
+        lost = lock.lost
+        with monkeypatch.context() as suspended, lock:
+            suspended.setattr(claims, "now_s", lambda: clock.now_s() + 3600)
+        assert lost.is_set()
+        assert "the lock 'stock' was lost while its block ran" in caplog.text
+        wait_until(lambda: kinds(store, b"stock") == ["lock_lost"], "the notice")
+        with lock:
+            assert not lock.lost.is_set()
+        assert list(store.keys()) == []
+
+
+def test_a_leader_that_knows_no_notes_still_grants_the_lock(store, monkeypatch):
+    """One of release 3757888 takes any note for malformed, as this one does a note that is too long."""
+    from tenure._api import codec_python
+
+    monkeypatch.setattr(claims, "locks", codec_python.locks)
+    monkeypatch.setattr(claims, "own_note", lambda: bytes(2000))
+    with store.lock("export", timeout=0) as lock:
+        assert lock.owner() == tenure.LockOwner(lock.token, None, None, None)
