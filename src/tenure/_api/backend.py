@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Protocol
 
 from tenure._api.changes import page_of, range_around
-from tenure.errors import InvalidArgument
+from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -50,6 +50,14 @@ class Backend(ABC):
     async def close_async(self) -> None:
         """Like `close`, without blocking the event loop."""
         await asyncio.to_thread(self.close)
+
+    def is_closed(self) -> bool:
+        """Whether it will never answer again. A call also raises `Closed` while a failed member is opened again."""
+        try:
+            self.check()
+        except Closed:
+            return True
+        return False
 
     def attach(self) -> None:
         """Make it usable in this process, or raise `Closed`. The background thread must not be the first user."""

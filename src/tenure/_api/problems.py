@@ -125,14 +125,11 @@ class Board:
     async def _post(self, name: Name, message: str, *, lasting: bool) -> None:
         note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE]
         await self._send(name, locks.GIVE_BACK)  # a renewal would keep the former note
-        with contextlib.suppress(TenureError):  # the store is closed
-            while True:
-                await self._send(name, locks.TAKE, LASTING_S if lasting else PASSING_S, note)
-                for _ in range(int(RENEWAL_S)):
-                    name[0].check()
-                    await asyncio.sleep(1)
-                if not lasting:
-                    return
+        while not name[0].is_closed():
+            await self._send(name, locks.TAKE, LASTING_S if lasting else PASSING_S, note)
+            await asyncio.sleep(RENEWAL_S)
+            if not lasting:
+                return
 
     async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
         lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])

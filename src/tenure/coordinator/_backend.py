@@ -76,6 +76,10 @@ class MemberBackend(Backend):
         """See `Backend`."""
         self._coordinator.check()
 
+    def is_closed(self) -> bool:
+        """See `Backend`."""
+        return super().is_closed() or self._coordinator.engine.state is State.CLOSED
+
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""
         self._coordinator.close(graceful=graceful, timeout=timeout)

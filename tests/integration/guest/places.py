@@ -26,7 +26,7 @@ numbers = itertools.count(1)
 
 
 class Calls:
-    """Each makes a whole use of one call, and checks its result. `nested`: the same call is under way in this thread."""
+    """Each uses one call, and checks its result. `nested`: the same call is under way in this thread."""
 
     def __init__(self, store):
         self.store = store

@@ -2,10 +2,10 @@
 
 import asyncio
 import contextlib
-import os
 import threading
 import time
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from tests.integration.cli.processes import wait_until
@@ -30,7 +30,7 @@ def store(request, tmp_path):
 
 
 def counts():
-    return len(threads_of()), len(os.listdir("/proc/self/fd"))
+    return len(threads_of()), len(list(Path("/proc/self/fd").iterdir()))
 
 
 @pytest.mark.long(keep=1)

@@ -12,7 +12,8 @@ import tenure
 PATCH = "from gevent import monkey; monkey.patch_all()"
 PROGRAM = """
     import dataclasses, sys, tenure
-    store = tenure.connect(sys.argv[2]) if sys.argv[3] == "connect" else tenure.open(sys.argv[1], shared=sys.argv[3] == "shared")
+    _, directory, address, way = sys.argv
+    store = tenure.connect(address) if way == "connect" else tenure.open(directory, shared=way == "shared")
     flags = store.settings("flags/", dataclasses.make_dataclass("Flags", [("number", int, 0)]))
     {late}
     import gevent, gevent.queue, time

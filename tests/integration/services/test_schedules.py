@@ -305,6 +305,7 @@ def test_a_jobs_own_cancellation_is_a_failure(connect):
             (helper := asyncio.create_task(asyncio.sleep(60))).cancel()
             await helper
 
+        await asyncio.to_thread(wait_until, lambda: job.last_run().due.year > 1970, "the run begins")
         return await asyncio.to_thread(finished, job)
 
     connect()[KEY] = LONG_AGO
@@ -396,9 +397,9 @@ def test_a_full_store_does_not_stop_a_schedule(tmp_path):
 def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster, addresses, tmp_path):
     """The run is due at the declaration, and no wait of the process makes it too late."""
     (tmp_path / "jobs.py").write_text(
-        "import __main__, time\n"
-        "job = __main__.store.every(10, name='job', catch_up=False)(lambda run: __main__.runs.append((run, last_line)))\n"
-        "time.sleep(__main__.loading_s)\n"
+        "from __main__ import loading_s, runs, store, time\n"
+        "store.every(10, name='job', catch_up=False)(lambda run: runs.append((run, last_line)))\n"
+        "time.sleep(loading_s)\n"
         "last_line = True\n"
     )
     program = f"""

@@ -258,7 +258,7 @@ def test_a_process_sees_each_kind_of_its_own_writes_at_once(store):
     settings = store.settings("span/", Span)
 
     async def write():
-        await store.aio.increment("span/high")
+        await store.aio.increment("span/high", 11)
         assert settings.high == 11
         await store.aio.run(lambda transaction: transaction.json.set("span/low", 1))
         assert settings.low == 1
@@ -349,7 +349,7 @@ def test_settings_say_when_they_have_lost_the_group(caplog):
         time.sleep(feeds.STALE_S + 1)
         assert feed.is_current, "an idle group is not a lost one"
         cluster.stop(2, graceful=False)
-        wait_until(lambda: "may be out of date" in caplog.text, "the warning", 30)
+        wait_until(lambda: "'span/' may be out of date: the leader" in caplog.text, "the warning", 30)
         assert not feed.is_current
         cluster.start(2)
         wait_until(lambda: feed.is_current, "the group is back", 40)

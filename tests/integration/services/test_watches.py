@@ -52,7 +52,7 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
         time.sleep(0.05)
         closed.close()
         assert waiting.result(30) == []
-    del dropped
+    dropped = None
     gc.collect()
     wait_until(lambda: store._backend not in watchers.everyone(), "the reader ends")
 

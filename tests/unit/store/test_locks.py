@@ -95,5 +95,5 @@ def test_a_request_may_have_a_note_that_is_not_too_long(group):
     assert decode(group.host.propose(as_repetition(noted), FIRST_MS)) == group.ask(KEEP, 1) == token > 0
     assert group.ask(TAKE, 2) == 0
     for malformed in (noted[:-1], noted + b"\0", portable.encode(TAKE, b"other", 1, 1000, 0, bytes(1025))):
-        with pytest.raises(ValueError, match="malformed"):
+        with pytest.raises(ValueError, match="evaluating ended"):
             group.host.propose(malformed, FIRST_MS)

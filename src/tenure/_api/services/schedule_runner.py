@@ -133,7 +133,8 @@ class Runner:
                     problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
                 is_blocked = False
             except Closed:
-                if self._is_closed():
+                if self._backend.is_closed():
+                    self._is_stopped = True
                     return
                 pause_s = RETRY_S  # a failed member is being opened again
             except Exception as error:  # noqa: BLE001 - such as a lack of threads, which must not end the schedule
@@ -146,13 +147,6 @@ class Runner:
             else:
                 await asyncio.sleep(0)
         problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
-
-    def _is_closed(self) -> bool:
-        try:
-            self._backend.check()
-        except Closed:
-            return True
-        return False
 
     def _report_blocked(self, error: Exception) -> None:
         message = f"schedule {self.plan.name!r} has to wait: {error}"

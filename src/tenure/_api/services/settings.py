@@ -14,7 +14,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from tenure._api import problems, reads
+from tenure._api import own_writes, problems, reads
 from tenure._api.services.settings_models import Builder, Unfit
 from tenure._api.services.settings_proxy import proxy_of, source_of
 from tenure._api.snapshots import span
@@ -28,7 +28,6 @@ from tenure._process.hosts import may_keep_threads
 from tenure._process.signals import is_from_signal_handler
 from tenure.config import as_seconds
 from tenure.errors import (
-    Closed,
     Compacted,
     ForkedProcess,
     InvalidArgument,
@@ -257,7 +256,8 @@ class Feed(Generic[M]):
             except Compacted:
                 pass
             except Exception as error:  # noqa: BLE001 - also `Closed`, with which a watch ends when a member fails
-                if self._is_closed():
+                if self._backend.is_closed():
+                    own_writes.followers.pop(self, None)
                     return
                 if not isinstance(error, Timeout) or not self._is_current(follower):
                     self._report_stale(follower, str(error), unexpected=error)
@@ -385,17 +385,10 @@ class Feed(Generic[M]):
         subscription = follower.subscription
         watchers = None if subscription is None else subscription.watchers
         heard_at = max(follower.read_at, -math.inf if watchers is None else watchers.confirmed_at)
-        return now_s() - heard_at < STALE_S and not self._is_closed()
-
-    def _is_closed(self) -> bool:
-        try:
-            self._backend.check()
-        except Closed:
-            return True
-        return False
+        return now_s() - heard_at < STALE_S and not self._backend.is_closed()
 
     def _report_stale(self, follower: Follower, cause: str, unexpected: Exception | None = None) -> None:
-        if follower.stale_since is None and not self._is_closed():
+        if follower.stale_since is None and not self._backend.is_closed():
             follower.stale_since = now_s()
             message = f"the settings below {self._name!r} may be out of date: {cause}"
             trace = None if isinstance(unexpected, TenureError) else unexpected
