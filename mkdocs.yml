@@ -114,3 +114,4 @@ nav:
           - internals/design/0015-admin-page.md
           - internals/design/0016-migration.md
           - internals/design/0017-limits-and-schedules.md
+          - internals/design/0018-a-good-guest.md

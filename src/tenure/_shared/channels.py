@@ -232,6 +232,7 @@ class AsyncChannel(Frames):
         super().__init__(connection)
         self._loop = asyncio.get_running_loop()
         self._output = bytearray()
+        self._is_writing = False
         self._pending: dict[int, asyncio.Future[Reply]] = {}
         self._timers: dict[int, asyncio.TimerHandle] = {}
         self._loop.add_reader(connection.fileno(), self._read)
@@ -242,8 +243,8 @@ class AsyncChannel(Frames):
             return NOT_SENT
         tag = self._tag = self._tag + 1
         reply: asyncio.Future[Reply] = self._loop.create_future()
-        self._pending[tag] = reply
         try:
+            self._pending[tag] = reply
             self._send(REQUEST.pack(len(request), kind, tag) + request)
             self._check_later(tag, deadline, is_closed)  # after sending, so that the member works meanwhile
             return await reply
@@ -253,13 +254,15 @@ class AsyncChannel(Frames):
         finally:
             if (timer := self._timers.pop(tag, None)) is not None:
                 timer.cancel()
-            del self._pending[tag]
+            self._pending.pop(tag, None)
 
     def _check_later(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
         delay_s = min(deadline - now_s(), STEP_S)
         self._timers[tag] = self._loop.call_later(delay_s, self._check, tag, deadline, is_closed)
 
     def _check(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+        if self._output:  # the call that was to send it may have been interrupted
+            self._write()
         if now_s() < deadline and not is_closed():
             self._check_later(tag, deadline, is_closed)
         else:
@@ -272,42 +275,49 @@ class AsyncChannel(Frames):
             waiting.set_result(reply)
 
     def _send(self, data: bytes) -> None:
-        was_idle = not self._output
-        self._output += data
-        if was_idle and len(self._pending) > 1:  # more may follow in this pass of the loop, as renewals of locks do
-            self._loop.call_soon(self._begin_writing)
-        elif was_idle:
-            self._begin_writing()
-
-    def _begin_writing(self) -> None:
-        if not self._flush():
-            self._loop.add_writer(self.socket.fileno(), self._write)
+        try:
+            was_idle = not self._output
+            self._output += data
+            if was_idle and len(self._pending) > 1:  # more may follow in this pass of the loop, as renewals of locks do
+                self._loop.call_soon(self._write)
+            elif was_idle:
+                self._write()
+        except BaseException:
+            self._break()
+            raise
 
     def _write(self) -> None:
-        if self._flush():
-            self._loop.remove_writer(self.socket.fileno())
-
-    def _flush(self) -> bool:
-        """Returns whether nothing is left to send."""
         try:
-            del self._output[: self.socket.send(self._output, socket.MSG_NOSIGNAL)]
-        except BlockingIOError:
-            pass
-        except OSError:  # `_read` takes the replies that have arrived, and then meets the end
-            self._output.clear()
-            hang_up(self.socket)
-        return not self._output
+            with contextlib.suppress(BlockingIOError):
+                del self._output[: self.socket.send(self._output, socket.MSG_NOSIGNAL)]
+            if self._output and not self._is_writing:
+                self._loop.add_writer(self.socket.fileno(), self._write)
+            elif not self._output and self._is_writing:
+                self._loop.remove_writer(self.socket.fileno())
+            self._is_writing = bool(self._output)
+        except BaseException as error:
+            self._break()
+            if not isinstance(error, OSError) or is_from_signal_handler(error):
+                raise
+
+    def _break(self) -> None:
+        """After an interruption, bytes may be missing or doubled. `_read` then meets the end, and tells all callers."""
+        self.broken = True
+        self._output.clear()
+        hang_up(self.socket)
 
     def _read(self) -> None:
         try:
             self._receive()
+            while (found := self._next_reply()) is not None:
+                self._resolve(*found)
         except BlockingIOError:
             return
-        except OSError:
-            self.broken = True
+        except BaseException as error:
+            self._break()
             self._loop.remove_reader(self.socket.fileno())
             self._loop.remove_writer(self.socket.fileno())
             for tag in self._pending:
                 self._resolve(tag, LOST)
-        while (found := self._next_reply()) is not None:
-            self._resolve(*found)
+            if not isinstance(error, OSError) or is_from_signal_handler(error):
+                raise
