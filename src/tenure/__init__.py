@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tenure._api.locks import AsyncLock, Lock
     from tenure._api.services.limits import Decision
     from tenure._api.services.schedules import LastRun, Run, Schedule
-    from tenure._api.services.settings import Feed, feed_of
+    from tenure._api.services.settings_feed import Feed, feed_of
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._api.watching import AsyncWatch, Watch
@@ -66,7 +66,7 @@ _MODULE_OF = {
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
     "Decision": "tenure._api.services.limits",
-    "Feed": "tenure._api.services.settings",
+    "Feed": "tenure._api.services.settings_feed",
     "KeyValue": "tenure._api.keyvalue",
     "LastRun": "tenure._api.services.schedules",
     "Lock": "tenure._api.locks",
@@ -78,7 +78,7 @@ _MODULE_OF = {
     "Transaction": "tenure._api.transactions",
     "Watch": "tenure._api.watching",
     "connect": "tenure._remote.store",
-    "feed_of": "tenure._api.services.settings",
+    "feed_of": "tenure._api.services.settings_feed",
     "open": "tenure._open",
 }
 

@@ -79,15 +79,18 @@ class ChangeReader:
         self._watcher: Watcher | None = None
         self._seen = 0  # the journal's version before the last page was read
         self._was_unrelated = False
+        self._is_checked = False  # the cursor, against this view
 
-    async def check_cursor(self) -> None:
+    async def _check_cursor(self) -> None:
         """Raise `Compacted` if the cursor is beyond the store's version."""
-        view = self._backend.watched_view()
-        if view is not None and view.version >= self.place[0]:
-            return
-        del view
-        if (fenced := await self._backend.fence_async(None)) is not None and fenced.version < self.place[0]:
-            raise Compacted(BEYOND)
+        if self._view is not None and self._view.version < self.place[0]:
+            try:
+                fenced = await self._backend.fence_async(now_s() + WAIT_S)
+            except MemberFailed:
+                return
+            if fenced is not None and fenced.version < self.place[0]:
+                raise Compacted(BEYOND)
+        self._is_checked = True
 
     async def next(self, sleep: JournalSleep | None) -> ChangePage:
         """Return the next page, which may be empty or have other keys, too. With `sleep`, wait a while for changes."""
@@ -99,6 +102,8 @@ class ChangeReader:
         page = self._from_replica()
         if page is None:
             page = await self._from_elsewhere(waits=sleep is not None)
+        elif not self._is_checked and not page.changes:
+            await self._check_cursor()
         self.place = page.place
         self._was_unrelated = not page.changes and page.place != before
         return page
@@ -136,6 +141,7 @@ class ChangeReader:
     def _use(self, view: View | None) -> None:
         """An ended member's memory is released before the next one loads its data."""
         self._view, self._watcher, self.has_asked_leader = view, None, False
+        self._is_checked = False
         if view is not None:
             from tenure._store.watching import Watcher
 

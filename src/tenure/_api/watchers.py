@@ -96,12 +96,9 @@ class Subscription:
             self._catching_up = self._background.spawn(self._read_alone())
 
     async def _read_alone(self) -> None:
-        reader, is_checked = ChangeReader(self.backend, frozenset({self.prefix}), self.place), False
+        reader = ChangeReader(self.backend, frozenset({self.prefix}), self.place)
         while True:
             try:
-                if not is_checked:
-                    await reader.check_cursor()
-                    is_checked = True
                 page = await reader.next(None)
             except PASSING:
                 await asyncio.sleep(RETRY_S)

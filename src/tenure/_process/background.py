@@ -221,7 +221,7 @@ class Background:
     def _wake(self) -> None:
         with contextlib.suppress(OSError):  # it is full, so the thread will look
             self._rung.send(b"\0")
-        if not self._driving.locked() and self._is_wanted():
+        if not self._driving.locked() and self._is_wanted() and not sys.is_finalizing():
             entry = object()
             try:
                 self._starting.add(entry)

@@ -60,7 +60,10 @@ class Ending:
 
 def goes_on() -> bool:
     """Whether the program has threads that Python waits for, other than those of its pools."""
-    pooled = sys.modules["concurrent.futures.thread"]._threads_queues
+    pooled = [
+        *sys.modules["concurrent.futures.thread"]._threads_queues,
+        *getattr(sys.modules.get("concurrent.futures.process"), "_threads_wakeups", ()),
+    ]
     ours = (threading.current_thread(), threading.main_thread())
     return any(not one.daemon and one not in ours and one not in pooled for one in threading.enumerate())
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 __all__ = [
     "has_threads",
     "in_workers",
+    "is_booting",
     "is_main_process",
     "loading_module",
     "may_keep_threads",
@@ -27,6 +28,7 @@ __all__ = [
 ARBITER = "gunicorn.arbiter"
 
 for_workers: list[Callable[[], object]] = []
+this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
 
 
 def has_threads() -> bool:
@@ -59,9 +61,15 @@ def in_workers(start: Callable[[], object]) -> None:
         for_workers.append(start)
 
 
+def is_booting() -> bool:
+    """Whether this is a new worker of gunicorn that does not serve yet. Until it does, gevent may still patch it."""
+    return not all(getattr(worker, "booted", True) for worker in this_worker)
+
+
 def after_fork() -> None:
     caller = sys._getframe().f_back
     if caller is not None and caller.f_code.co_name == "spawn_worker" and caller.f_globals.get("__name__") == ARBITER:
+        this_worker[:] = [caller.f_locals.get("worker")]
         for start in for_workers.copy():
             start()
 

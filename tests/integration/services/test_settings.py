@@ -353,7 +353,10 @@ def test_settings_say_when_they_have_lost_the_group(caplog):
         assert not feed.is_current
         cluster.start(2)
         wait_until(lambda: feed.is_current, "the group is back", 40)
-        wait_until(lambda: any("current again" in one.message for one in problems.listed(feed._backend)), "a notice")
+        wait_until(
+            lambda: any("current again" in one.message for one in problems.listed(cluster.stores[1]._backend)),
+            "a notice",
+        )
 
 
 def test_looking_at_settings_in_a_child_starts_nothing(addresses):

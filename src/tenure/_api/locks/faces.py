@@ -141,9 +141,10 @@ class LockObject(Generic[L]):
         return True
 
     def _fail(self, claim: Claim, error: BaseException) -> None:
-        for entry in claim.block.entries.copy():
-            entry.exit = None
+        entries = claim.block.entries.copy()
         renewals().abandon(claim)
+        for entry in entries:
+            entry.exit = None
         if claim.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
             raise renewals().refusal() from None
 
@@ -156,12 +157,11 @@ class LockObject(Generic[L]):
             return None
         if entry is not None and entry.block is None:  # a subclass has called `__enter__`
             entry.exit, entry = None, None
-        if not claim.block.remove(entry):
-            return None
-        claim.end()
+        if is_last := claim.block.remove(entry):
+            claim.end()
         if entry is not None:
             entry.exit = None  # its callback would wake the background thread
-        return claim
+        return claim if is_last else None
 
     def _check_held(self) -> None:
         if (claim := self._latest()) is None or not claim.block.is_open():

@@ -72,7 +72,8 @@ class Renewals:
 
     def refusal(self) -> BaseException:
         """What a caller gets instead of a lock after closing has begun. At exit, a daemon thread ends quietly."""
-        return Closed("the store is closed") if self._last_thread in (None, Caller().thread) else SystemExit()
+        is_daemon = self._last_thread not in (None, Caller().thread) and not self._background.is_current_thread()
+        return SystemExit() if is_daemon else Closed("the store is closed")
 
     def keep(self, claim: Claim) -> None:
         """Renew a claim that was granted, until its block ends."""

@@ -61,6 +61,7 @@ class Job:
 
     Attributes:
         thread: the thread or greenlet that calls the function.
+        was_cut_off: whether its coroutine was cancelled at the time limit.
     """
 
     def __init__(
@@ -68,6 +69,7 @@ class Job:
     ) -> None:
         self.run = run
         self.thread: int | None = None
+        self.was_cut_off = False
         self._name = name
         self._call = call
         self._loop = loop
@@ -126,9 +128,14 @@ class Job:
 
     async def _within_limit(self, awaitable: Awaitable[object]) -> BaseException | None:
         """Return an error that would cancel the task or stop the application's loop if it were raised."""
+        limit = asyncio.timeout(self._limit_s)
         try:
-            async with asyncio.timeout(self._limit_s):
+            async with limit:
                 await awaitable
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            self.was_cut_off = True
         except asyncio.CancelledError as error:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from tenure._api import own_writes
 from tenure._api.services.limits import Limiter
 from tenure._api.services.schedules import Schedule, Scheduler
-from tenure._api.services.settings import Feed
+from tenure._api.services.settings import LiveSettings
 from tenure._process import ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._process.hosts import in_workers
+from tenure._process.hosts import in_workers, is_booting
 from tenure.config import as_seconds
 from tenure.errors import Closed
 
@@ -50,7 +50,7 @@ class Services:
         self._store = store
         self._for_workers: dict[str, Any] = {}
         self._scheduler = PerProcess(lambda: Scheduler(groups.only("every"), self._for_workers))
-        self._feeds: dict[tuple[bytes, int, bool], Feed[Any]] = {}
+        self._feeds: dict[tuple[bytes, int, bool], LiveSettings] = {}
         self._outage_until = 0.0
         self.limiter = PerProcess(self._new_limiter)
         in_use.add(self)
@@ -73,7 +73,7 @@ class Services:
         if (feed := self._feeds.get(name)) is None:
             feed, read = self._new_feed(prefix, model, timeout, strict=strict)
             feed = self._add(name, feed, background().run(read))
-        return feed._proxy
+        return feed.proxy
 
     async def settings_async(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:  # noqa: ASYNC109
         """See `settings`."""
@@ -81,42 +81,42 @@ class Services:
         if (feed := self._feeds.get(name)) is None:
             feed, read = self._new_feed(prefix, model, timeout, strict=strict)
             feed = self._add(name, feed, await background().run_async(read))
-        return feed._proxy
+        return feed.proxy
 
     def _new_feed(
         self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool
-    ) -> tuple[Feed[Any], Callable[[], Coroutine[Any, Any, Stored]]]:
+    ) -> tuple[LiveSettings, Callable[[], Coroutine[Any, Any, Stored]]]:
         backend = self._groups.only("settings")
         backend.attach()
-        feed: Feed[Any] = Feed(backend, prefix, model, serve_workers, strict=strict)
+        feed = LiveSettings(backend, prefix, model, serve_workers, strict=strict)
         if timeout is not None:
-            return feed, partial(feed._read_first, as_seconds("timeout", timeout), is_final=True)
+            return feed, partial(feed.read_first, as_seconds("timeout", timeout), is_final=True)
         if strict:
-            return feed, partial(feed._read_first, None, is_final=True)
-        return feed, partial(
-            feed._read_first, NEXT_START_S if now_s() < self._outage_until else START_S, is_final=False
-        )
+            return feed, partial(feed.read_first, None, is_final=True)
+        return feed, partial(feed.read_first, NEXT_START_S if now_s() < self._outage_until else START_S, is_final=False)
 
-    def _add(self, name: tuple[bytes, int, bool], feed: Feed[Any], stored: Stored) -> Feed[Any]:
+    def _add(self, name: tuple[bytes, int, bool], feed: LiveSettings, stored: Stored) -> LiveSettings:
         self._outage_until = 0.0 if stored.outage is None else now_s() + START_S
-        feed._begin(stored)
+        feed.begin(stored)
         own_writes.followers[feed] = None  # first, so that an interrupted caller leaves no feed without it
         if (first := self._feeds.setdefault(name, feed)) is feed:
-            feed._start()
+            feed.start()
         else:
             del own_writes.followers[feed]
         return first
 
     def begin_in_worker(self) -> None:
         """Continue the schedules and the callbacks of a server's main process. It returns at once."""
-        if self._for_workers or any(feed._has_callbacks() for feed in self._feeds.values()):
-            if self._for_workers:
-                ending.prepare()
-                self._scheduler.get().add_inherited()
+        if self._for_workers:
+            ending.prepare()
+            self._scheduler.get().add_inherited()
+        if self._scheduler.if_made() or any(feed.has_callbacks() for feed in self._feeds.values()):
             background().start(self._resume_later)
 
     async def _resume_later(self) -> None:
         await asyncio.sleep(PATCHING_S)
+        while is_booting():  # noqa: ASYNC110 - a thread that gevent patches midway starts greenlets that never run
+            await asyncio.sleep(PATCHING_S / 10)
         while True:
             try:
                 return await background().hosted("tenure-start", self._resume)
@@ -125,10 +125,10 @@ class Services:
 
     def _resume(self) -> None:
         with contextlib.suppress(Closed):
-            if self._for_workers:
-                self._scheduler.get().start_inherited()
+            if (scheduler := self._scheduler.if_made()) is not None:
+                scheduler.start_inherited()
             for feed in self._feeds.copy().values():
-                if feed._has_callbacks():
+                if feed.has_callbacks():
                     feed.resume()
 
     def finish_runs(self, timeout_s: float | None = None) -> None:

@@ -277,7 +277,7 @@ class Runner:
                 job.run.stopping.set()
             task = background().create_task(background().hosted(f"tenure-schedule-{self.plan.name}", job))
             await asyncio.wait([task], timeout=None if limit_s == math.inf else limit_s)
-            return task.result() if task.done() else self._leave_behind(job, task)
+            return task.result() if task.done() and not job.was_cut_off else self._leave_behind(job, task)
         finally:
             self._job = None
 

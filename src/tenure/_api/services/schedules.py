@@ -137,8 +137,11 @@ class Scheduler:
             return
         if loop is None:
             self._for_workers[plan.name] = (plan, call)
+        self._take_part(runner)
+
+    def _take_part(self, runner: Runner) -> None:
         if not has_threads():
-            logger.error("schedule %r cannot run: start uWSGI with --enable-threads", plan.name)
+            logger.error("schedule %r cannot run: start uWSGI with --enable-threads", runner.plan.name)
         elif not is_main_process():
             note_hub()
             ending.prepare()
@@ -152,8 +155,9 @@ class Scheduler:
 
     def start_inherited(self) -> None:
         """... and then take part in them."""
-        for plan, call in self._for_workers.copy().values():
-            self.start(plan, call, None)
+        self.backend.attach()
+        for runner in self._runners.copy().values() if takes_part() else ():
+            self._take_part(runner)
 
     def stop(self, plan: Plan) -> None:
         """Start no more runs of a schedule."""

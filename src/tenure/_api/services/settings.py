@@ -1,4 +1,4 @@
-"""`Feed`: keeps a settings object current. A task reads the prefix after each change, and has a new instance built.
+"""`LiveSettings`: keeps a settings object current. After each change, a task has a new instance of the model built.
 
 It reads the whole prefix instead of applying single changes. So every instance shows one state of the store, and never
 half of a write. Validators and callbacks are the application's code, and run in other threads than the task.
@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 import logging
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import own_writes, problems, reads
 from tenure._api.services.settings_models import Builder, Unfit
-from tenure._api.services.settings_proxy import proxy_of, source_of
+from tenure._api.services.settings_proxy import proxy_of
 from tenure._api.snapshots import span
 from tenure._api.views import ReadView
 from tenure._api.watchers import WHOLE, Subscription
@@ -26,7 +25,6 @@ from tenure._process.forks import NOWHERE, PerProcess, this_process
 from tenure._process.greenlets import note_hub
 from tenure._process.hosts import may_keep_threads
 from tenure._process.signals import is_from_signal_handler
-from tenure.config import as_seconds
 from tenure.errors import (
     Compacted,
     ForkedProcess,
@@ -42,14 +40,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tenure._api.backend import Backend
-    from tenure.config import Duration
 
-__all__ = ["Feed", "Stored", "feed_of"]
+__all__ = ["LiveSettings", "Stored"]
 
 logger = logging.getLogger("tenure.settings")
-
-M = TypeVar("M")
-C = TypeVar("C", bound="Callable[[Any, Any], object]")
 
 RETRY_S = 0.05
 ATTEMPT_S = 2.0  # of one read by the task
@@ -68,7 +62,7 @@ class Stored(NamedTuple):
 
 
 class State(NamedTuple):
-    """What a feed has made of `stored`. `valid` has the values that `instance` was built from."""
+    """What was made of `stored`. `valid` has the values that `instance` was built from."""
 
     stored: Stored
     instance: Any
@@ -77,7 +71,7 @@ class State(NamedTuple):
 
 
 class Follower:
-    """A feed's tasks in one process. Only the background thread changes it."""
+    """The tasks of one settings object in one process. Only the background thread changes it."""
 
     def __init__(self) -> None:
         self.task: asyncio.Task[None] | None = None
@@ -88,11 +82,17 @@ class Follower:
         self.stale_since: float | None = None  # set once that was reported
 
 
-class Feed(Generic[M]):
-    """How a settings object follows the store; get it as `tenure.feed_of(settings)`. Any thread."""
+class LiveSettings:
+    """Any thread, unless noted.
+
+    Attributes:
+        proxy: what `store.settings` returns.
+        current: the newest instance.
+        here: the mark of the process in which a task follows the store.
+    """
 
     def __init__(
-        self, backend: Backend, prefix: bytes, model: type[M], serve_workers: Callable[[], object], *, strict: bool
+        self, backend: Backend, prefix: bytes, model: type, serve_workers: Callable[[], object], *, strict: bool
     ) -> None:
         self._backend = backend
         self._prefix = prefix
@@ -105,69 +105,52 @@ class Feed(Generic[M]):
         self._follower = PerProcess(Follower)
         self._fresh_until = 0.0
         self._serve_workers = serve_workers
-        self.current: Any = None  # these two are for the proxy
-        self.here = NOWHERE  # the mark of the process in which a task follows the store
-        self._proxy: M = proxy_of(self, model)
+        self.current: Any = None
+        self.here = NOWHERE
+        self.proxy = proxy_of(self, model)
 
     # ------------------------------------------------------------------------------------------------------- for users
 
-    @property
     def is_current(self) -> bool:
-        """Whether the settings follow the group. It turns false a few seconds after contact was lost."""
-        if not self.here[0]:
-            self.resume()
+        """See `Feed`."""
+        self._resume_if_new()
         return self._is_current(self._follower.get())
 
-    @property
     def errors(self) -> dict[str, str]:
-        """Why stored values were rejected, by the name of their field."""
-        if not self.here[0]:
-            self.resume()
+        """See `Feed`."""
+        self._resume_if_new()
         return dict(self._state.errors)
 
-    def wait(self, timeout: Duration | None = None) -> bool:
-        """Wait until the settings show every acknowledged write. Returns False if `timeout` has passed first."""
+    def wait(self, limit_s: float) -> bool:
+        """See `Feed`."""
         self._backend.attach()
         with contextlib.suppress(Overdue):
-            background().run(self._catch_up, math.inf if timeout is None else as_seconds("timeout", timeout))
+            background().run(self._catch_up, limit_s)
             return True
         return False
 
-    async def wait_async(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """`wait` for asyncio."""
+    async def wait_async(self, limit_s: float) -> bool:
+        """See `Feed`."""
         self._backend.attach()
         with contextlib.suppress(Overdue):
-            await background().run_async(
-                self._catch_up, math.inf if timeout is None else as_seconds("timeout", timeout)
-            )
+            await background().run_async(self._catch_up, limit_s)
             return True
         return False
 
-    def on_change(self, callback: C) -> C:
-        """Have `callback(before, after)` called with two instances of the model after each change. Returns it.
-
-        Callbacks run one after the other in a thread of their own, and changes that arrive meanwhile count as one. A
-        coroutine function runs on the event loop that is running now, or else on a new one.
-        """
-        try:
-            inspect.signature(callback).bind(None, None)
-        except TypeError:
-            raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
-        except ValueError:  # it is compiled, and has no signature
-            pass
+    def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
+        """Have a blocking function called after each change."""
         note_hub()
         self._serve_workers()
+        self._resume_if_new()
+        self._callbacks.append(callback)
+
+    def _resume_if_new(self) -> None:
         if not self.here[0]:
             self.resume()
-        self._callbacks.append(partial(call_back, callback, asyncio._get_running_loop()))
-        return callback
-
-    def __repr__(self) -> str:
-        return f"<Feed of the settings below {self._name!r}>"
 
     # --------------------------------------------------------------------------------------------------- the beginning
 
-    async def _read_first(self, limit_s: float | None, *, is_final: bool) -> Stored:
+    async def read_first(self, limit_s: float | None, *, is_final: bool) -> Stored:
         """Without an answer in time, return the member's own copy. If that will not do, go on unless `is_final`."""
         try:
             return await self._read(limit_s)
@@ -179,7 +162,7 @@ class Feed(Generic[M]):
                 raise
         return await self._read(None)
 
-    def _begin(self, stored: Stored) -> None:
+    def begin(self, stored: Stored) -> None:
         """Build the first instance in the caller's thread, which may be importing a module that a validator needs."""
         try:
             state = self._next_state(stored, None)
@@ -191,7 +174,7 @@ class Feed(Generic[M]):
         if stored.outage is None:
             self._follower.get().read_at = now_s()
 
-    def _start(self) -> None:
+    def start(self) -> None:
         """Report how the beginning went, and follow the store."""
         state = self._state
         if state.stored.outage is not None:
@@ -202,7 +185,8 @@ class Feed(Generic[M]):
         self._report_errors({}, state)
         self._follow_here()
 
-    def _has_callbacks(self) -> bool:
+    def has_callbacks(self) -> bool:
+        """Whether a worker must follow the store without being asked for a field."""
         return bool(self._callbacks)
 
     def _follow_here(self) -> None:
@@ -248,6 +232,8 @@ class Feed(Generic[M]):
         follower = self._follower.get()
         if follower.task is None:
             follower.task = background().spawn(self._follow(follower))
+            for name in self._state.errors:  # the process that has found them may have had no thread to say so
+                self._post_notice(name, self._state)
 
     async def _follow(self, follower: Follower) -> None:
         while True:
@@ -412,10 +398,13 @@ class Feed(Generic[M]):
             problems.resolve(self._backend, "setting_invalid", self._prefix + name.encode())
         for name, error in state.errors.items():
             if values is None or before.get(name) != error or values.get(name) != state.stored.values.get(name):
-                kept = "its last valid value" if name in state.valid else "its default"
-                message = f"the setting {self._name + name!r} is invalid, and its field keeps {kept}: {error}"
-                problems.log(logger, logging.ERROR, "%s", message)
-                problems.report(self._backend, "setting_invalid", self._prefix + name.encode(), message, lasting=True)
+                problems.log(logger, logging.ERROR, "%s", self._post_notice(name, state))
+
+    def _post_notice(self, name: str, state: State) -> str:
+        kept = "its last valid value" if name in state.valid else "its default"
+        message = f"the setting {self._name + name!r} is invalid, and its field keeps {kept}: {state.errors[name]}"
+        problems.report(self._backend, "setting_invalid", self._prefix + name.encode(), message, lasting=True)
+        return message
 
 
 async def wait_for_news(subscription: Subscription) -> None:
@@ -423,19 +412,3 @@ async def wait_for_news(subscription: Subscription) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ATTEMPT_S):
             await subscription.bell.wait_for_async(subscription.has_news)
-
-
-def call_back(callback: Callable[[Any, Any], Any], loop: asyncio.AbstractEventLoop | None, *instances: Any) -> None:
-    if inspect.iscoroutine(result := callback(*instances)):
-        if loop is None or not loop.is_running():
-            asyncio.run(result)
-        else:
-            asyncio.run_coroutine_threadsafe(result, loop).result()
-
-
-def feed_of(settings: M) -> Feed[M]:
-    """Return the feed of an object that `store.settings` has returned. The object itself has only the model's names."""
-    feed = source_of(settings)
-    if not isinstance(feed, Feed):
-        raise InvalidArgument("settings: expected what `store.settings` returns, and not a copy", field="settings")
-    return feed

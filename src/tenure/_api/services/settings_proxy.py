@@ -20,7 +20,7 @@ IMMUTABLE = (str, bytes, int, float, type(None), enum.Enum)
 
 
 class Source(Protocol):
-    """A `Feed`. Unless `here[0]` is true, `current` is up to date only after `resume`."""
+    """A `LiveSettings`. Unless `here[0]` is true, `current` is up to date only after `resume`."""
 
     current: Any
     here: Mark

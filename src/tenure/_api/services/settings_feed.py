@@ -1,0 +1,89 @@
+"""`Feed`: what a program can ask about a settings object, which itself has only the names of its model."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+from concurrent import futures
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure._api.services.settings import LiveSettings
+from tenure._api.services.settings_proxy import source_of
+from tenure._process.forks import this_process
+from tenure.config import as_seconds
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._process.forks import Mark
+    from tenure.config import Duration
+
+__all__ = ["Feed", "feed_of"]
+
+C = TypeVar("C", bound="Callable[[Any, Any], object]")
+
+
+class Feed:
+    """How a settings object follows the store; get it as `tenure.feed_of(settings)`. Any thread."""
+
+    def __init__(self, settings: object) -> None:
+        source = source_of(settings)
+        if not isinstance(source, LiveSettings):
+            raise InvalidArgument("settings: expected what `store.settings` returns, and not a copy", field="settings")
+        self._live = source
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the settings follow the group. It turns false a few seconds after contact was lost."""
+        return self._live.is_current()
+
+    @property
+    def errors(self) -> dict[str, str]:
+        """Why stored values were rejected, by the name of their field."""
+        return self._live.errors()
+
+    def wait(self, timeout: Duration | None = None) -> bool:
+        """Wait until the settings show every acknowledged write. Returns False if `timeout` has passed first."""
+        return self._live.wait(math.inf if timeout is None else as_seconds("timeout", timeout))
+
+    async def wait_async(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+        """`wait` for asyncio."""
+        return await self._live.wait_async(math.inf if timeout is None else as_seconds("timeout", timeout))
+
+    def on_change(self, callback: C) -> C:
+        """Have `callback(before, after)` called with two instances of the model after each change. Returns it.
+
+        Callbacks run one after the other in a thread of their own, and changes that arrive meanwhile count as one. A
+        coroutine function runs on the event loop that is running now, or else on a new one.
+        """
+        try:
+            inspect.signature(callback).bind(None, None)
+        except TypeError:
+            raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
+        except ValueError:  # it is compiled, and has no signature
+            pass
+        self._live.add_callback(partial(call_back, callback, asyncio._get_running_loop(), this_process().here))
+        return callback
+
+
+def call_back(
+    callback: Callable[..., Any], loop: asyncio.AbstractEventLoop | None, here: Mark, *instances: Any
+) -> None:
+    if not inspect.iscoroutine(result := callback(*instances)):
+        return
+    if loop is None or not here[0] or not loop.is_running():  # a forked child has its parent's loop, which never runs
+        asyncio.run(result)
+        return
+    task = asyncio.run_coroutine_threadsafe(result, loop)
+    while not task.done() and not loop.is_closed():
+        futures.wait([task], 0.5)
+    if task.done() and not task.cancelled():
+        task.result()
+
+
+def feed_of(settings: object) -> Feed:
+    """Return the feed of an object that `store.settings` has returned."""
+    return Feed(settings)
