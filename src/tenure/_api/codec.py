@@ -11,7 +11,7 @@ from tenure._installation import has_compiled_core
 
 if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode
-    from tenure._store import deduplication, locks, transaction
+    from tenure._store import deduplication, locks, transaction, watching
     from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
     from tenure._store.lease_reads import LeaseReads
     from tenure._store.limit_shortcut import LimitShortcut
@@ -28,6 +28,7 @@ else:
         locks,
         pin,
         transaction,
+        watching,
     )
 
 __all__ = [
@@ -41,4 +42,5 @@ __all__ = [
     "locks",
     "pin",
     "transaction",
+    "watching",
 ]

@@ -25,13 +25,14 @@ __all__ = [
     "locks",
     "pin",
     "transaction",
+    "watching",
 ]
 
 REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
 CLIENT_NUMBER = 1 << 61
 DIGEST_BITS = 24
 UNDECIDED = object()
-pin = None  # only a replica has states to pin
+pin = watching = None  # only a replica has states to pin, and a journal
 
 
 class ReplyError(Exception):

@@ -11,6 +11,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tenure._api.changes import Change, ChangePage, page_of, range_around
+from tenure._api.codec import watching
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.hosts import may_keep_threads
@@ -51,11 +52,9 @@ class JournalSleep:
         await asyncio.shield(self._task)
 
     async def _sleep(self, view: View, version: int) -> None:
-        from tenure._store.watching import await_change
-
         try:
             if may_keep_threads():
-                await background().aside(await_change, view, version, SLEEP_S)
+                await background().aside(watching.await_change, view, version, SLEEP_S)
                 return
         except RuntimeError:  # no thread can be started
             pass
@@ -143,24 +142,18 @@ class ChangeReader:
         self._view, self._watcher, self.has_asked_leader = view, None, False
         self._is_checked = False
         if view is not None:
-            from tenure._store.watching import Watcher
-
             first, end = range_around(self._prefixes)
-            self._watcher = Watcher(view, *self.place, first=first, end=end, prefixes=self._prefixes)
+            self._watcher = watching.Watcher(view, *self.place, first=first, end=end, prefixes=self._prefixes)
 
     def _journal_version(self) -> int:
-        from tenure._store.watching import journal_version
-
         assert self._view is not None
-        return journal_version(self._view)
+        return watching.journal_version(self._view)
 
     def _read(self, watcher: Watcher) -> ChangePage:
-        from tenure._store.watching import Forgotten
-
         self._seen = self._journal_version()
         try:
             found = watcher.take(PAGE)
-        except Forgotten:
+        except watching.Forgotten:
             self.place = max(self.place, watcher.place)
             raise Compacted(FORGOTTEN) from None
         if more := bool(found) and watcher.place[0] < self._seen:

@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 __all__ = ["finish", "finishing_work", "giving_back", "prepare"]
 
+with contextlib.suppress(RuntimeError):  # the main thread has ended already
+    import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this adds that of the pools
+
 logger = logging.getLogger("tenure.background")
 
 # Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
@@ -36,8 +39,6 @@ class Ending:
     """
 
     def __init__(self) -> None:
-        import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this import adds that of the pools
-
         self.has_begun = False
         with contextlib.suppress(RuntimeError):  # the main thread has ended already
             threading._register_atexit(self._after_main_thread)  # type: ignore[attr-defined]
@@ -61,7 +62,7 @@ class Ending:
 def goes_on() -> bool:
     """Whether the program has threads that Python waits for, other than those of its pools."""
     pooled = [
-        *sys.modules["concurrent.futures.thread"]._threads_queues,
+        *getattr(sys.modules.get("concurrent.futures.thread"), "_threads_queues", ()),
         *getattr(sys.modules.get("concurrent.futures.process"), "_threads_wakeups", ()),
     ]
     ours = (threading.current_thread(), threading.main_thread())

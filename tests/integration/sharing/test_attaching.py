@@ -42,7 +42,7 @@ def test_an_attached_process_has_the_calls_of_a_store(holder, store):
         list(threads.map(store.run, [add_one] * 20))
     assert store["n"] == b"20"
     with store.lock("job", ttl=100):
-        assert holder.do("with store.lock('job', timeout=0): pass").startswith("Timeout")
+        assert holder.do("with store.lock('job', timeout=0): pass").startswith("LockHeld")
     assert holder.do("with store.lock('job', timeout=0): pass") is None
     with pytest.raises(InvalidArgument, match="number"):
         store.increment("b")
