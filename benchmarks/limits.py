@@ -1,8 +1,9 @@
 """What a rate limit and a flag add to a request. The goal is 5 us.
 
 The store is a follower in this process, a store that is shared with a follower in another process, or a connection.
-Each figure is the median of five means over half a second, so it includes the work of the limiter's thread.
-The last case is the worst: each request has a new key, so no two requests share a counter.
+Each figure is the median of five means over half a second, so it includes the work of the background thread.
+The last case is the worst: each request has a new key, so no two requests share a counter. Its window is short,
+so that the process has had its credit for longer than that, as a worker soon has.
 """
 
 import asyncio
@@ -50,12 +51,15 @@ async def measure(name, store, seconds):
     async def awaiting(key):
         return await store.aio.limit(key, LIMIT, per=60) and flags.beta
 
+    async def first(key):
+        return store.limit(key, LIMIT, per=4 * seconds) and flags.beta
+
     thousand = itertools.cycle([f"user:{number}" for number in range(1000)])
     for case, request, keys in [
         ("one key", blocking, itertools.repeat("all")),
         ("1,000 keys", blocking, thousand),
         ("1,000 keys, asyncio", awaiting, thousand),
-        ("always a new key", blocking, map(str, itertools.count())),
+        ("always a new key", first, map(str, itertools.count())),
     ]:
         without = await mean_us(bare, keys, 0.4 * seconds)
         added = statistics.median([await mean_us(request, keys, seconds) for _ in range(5)]) - without

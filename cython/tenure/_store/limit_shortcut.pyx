@@ -1,62 +1,112 @@
 """`LimitShortcut`: the usual case of `Limiter.decide_now`, compiled, since every request of a service pays for it.
 
-In that case a request passes, and only the window's count changes: the window is queued already, and its share is not
-running out. Everything else goes to the function in Python, which alone serves installations without compiled modules.
-Any thread.
+In that case the process knows the fixed window, and a request passes within its share or is refused again. Everything
+else goes to the function in Python, which alone serves installations without compiled modules. Any thread; no lock.
 """
 
 cimport cython
 from libc.stdint cimport int64_t
+from libcpp.atomic cimport atomic
 
-cdef object LARGEST = 2 ** 62
+from tenure._core.clock cimport clock_now_ns
 
+from datetime import timedelta
+
+cdef object LARGEST = 2 ** 48       # its product with the units of credit fits into 64 bits
+cdef object LOWEST = -LARGEST
+cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__
 
 
 @cython.final
+cdef class Tally:
+    """A sum that only grows, by atomic steps."""
+
+    cdef atomic[int64_t] sum
+
+    def __cinit__(self):
+        self.sum.store(0)
+
+    @property
+    def total(self):
+        """The sum so far."""
+        return self.sum.load()
+
+    def add(self, int64_t amount, int64_t ceiling):
+        """Add a positive amount and return the new total. Returns 0 without adding if that would exceed `ceiling`."""
+        return self.add_within(amount, ceiling)
+
+    cdef inline int64_t add_within(self, int64_t amount, int64_t ceiling) noexcept nogil:
+        cdef int64_t seen = self.sum.load()
+        while seen <= ceiling - amount:
+            if self.sum.compare_exchange_weak(seen, seen + amount):
+                return seen + amount
+        return 0
+
+
+@cython.final
 cdef class LimitShortcut:
-    """See `tenure._api.services.limits` for the windows, their lock and the rules."""
+    """See `tenure._api.services.limits` for the rules, and `limit_windows` for the order in which fields are read."""
 
     cdef dict windows
-    cdef object acquire, release, clock, decision, otherwise
-    cdef int64_t shares
+    cdef set unsent
+    cdef object decision, report, otherwise
+    cdef int64_t exact_up_to, shares, unit_bits
+    cdef double fresh_s
 
-    def __init__(self, dict windows not None, lock, clock, decision, int64_t shares, otherwise):
+    def __init__(self, dict windows not None, set unsent not None, decision, tuple constants, report, otherwise):
         self.windows = windows
-        self.acquire = lock.acquire
-        self.release = lock.release
-        self.clock = clock
+        self.unsent = unsent
         self.decision = decision
-        self.shares = shares
+        self.exact_up_to, self.shares, self.unit_bits, self.fresh_s = constants
+        self.report = report
         self.otherwise = otherwise
 
-    def decide_now(self, key, limit, per):
+    def decide_now(self, key, limit, per, cost, sliding, exact):
         """As `Limiter.decide_now`."""
-        cdef int64_t remaining = 0
-        if type(limit) is int and 0 < limit < LARGEST and (type(per) is int or type(per) is float):
+        window = None
+        if type(per) is duration:
+            per = per.total_seconds()
+        if (
+            sliding is False and type(limit) is int and type(cost) is int and 0 < cost <= limit < LARGEST
+            and (type(per) is int or type(per) is float)
+        ):
             if type(key) is bytes:
-                remaining = self.count((key, per), limit)
+                window = self.windows.get((key, per, False))
             elif type(key) is str and key.isascii():
-                remaining = self.count(((<str>key).encode("ascii"), per), limit)
-        if remaining:
-            return new_tuple(self.decision, (True, remaining, 0.0))
-        return self.otherwise(key, limit, per)
+                window = self.windows.get(((<str>key).encode("ascii"), per, False))
+        if window is not None and (decision := self.decide(window, limit, cost, exact)) is not None:
+            return decision
+        return self.otherwise(key, limit, per, cost, sliding, exact)
 
-    cdef int64_t count(self, tuple name, int64_t limit) except -1:
-        """Count a request, and return how many more may pass. Returns 0 without counting if it is not the usual case."""
-        cdef int64_t ahead, count, share = limit // self.shares
-        self.acquire()
-        try:
-            window = self.windows.get(name)
-            if window is None:
-                return 0
-            ahead = <int64_t>window.unconfirmed + 1
-            count = window.count
-            if ahead == 1 or ahead == share // 2 or ahead > share or not 0 <= count < limit - ahead:
-                return 0
-            if <double>window.end <= <double>self.clock():
-                return 0
-            window.unconfirmed = ahead
-            return limit - count - ahead
-        finally:
-            self.release()
+    cdef object decide(self, window, int64_t limit, int64_t cost, exact):
+        """Returns None without counting in an unusual case."""
+        cdef double now = clock_now_ns() * 1e-9         # the clock of `now_s`
+        cdef double end = window.end
+        cdef Tally passed = <Tally?>window.passed
+        cdef int64_t share, confirmed, available, total
+        cdef bint is_running_out
+        if not 0 < now < end:
+            return None
+        if limit <= self.exact_up_to:
+            share = 0
+        elif exact is None:
+            grant = window.grant
+            share = (limit * <int64_t>grant.units) >> self.unit_bits if now < <double>grant.until else 0
+        else:
+            share = limit // self.shares
+        confirmed = window.confirmed
+        others = window.others
+        if not LOWEST < others < LARGEST:
+            return None
+        available = limit - <int64_t>others
+        total = passed.add_within(cost, min(available - 1, confirmed + share))
+        if total == 0:
+            available -= passed.sum.load()
+            if available < cost and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
+                return new_tuple(self.decision, (False, max(0, available), end - now))
+            return None
+        is_running_out = total - confirmed - cost < share // 2 <= total - confirmed
+        if is_running_out or window not in self.unsent:
+            self.report(window, limit, exact, is_running_out)
+        return new_tuple(self.decision, (True, available - total, 0.0))

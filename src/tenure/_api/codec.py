@@ -14,7 +14,7 @@ if TYPE_CHECKING or has_compiled_core():
     from tenure._store import deduplication, locks, transaction, watching
     from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
     from tenure._store.lease_reads import LeaseReads
-    from tenure._store.limit_shortcut import LimitShortcut
+    from tenure._store.limit_shortcut import LimitShortcut, Tally
     from tenure._store.reading import UNDECIDED
 else:
     from tenure._api.codec_python import (
@@ -22,6 +22,7 @@ else:
         LeaseReads,
         LimitShortcut,
         ReplyError,
+        Tally,
         decode,
         deduplication,
         encode,
@@ -36,6 +37,7 @@ __all__ = [
     "LeaseReads",
     "LimitShortcut",
     "ReplyError",
+    "Tally",
     "decode",
     "deduplication",
     "encode",

@@ -19,6 +19,7 @@ __all__ = [
     "LeaseReads",
     "LimitShortcut",
     "ReplyError",
+    "Tally",
     "decode",
     "deduplication",
     "encode",
@@ -65,6 +66,37 @@ class LimitShortcut:
 
     def __init__(self, *arguments: Any) -> None:
         self.decide_now = arguments[-1]
+
+
+class Tally:
+    """A sum that only grows, without a lock. Each total links to the next, and `setdefault` decides who adds to it."""
+
+    __slots__ = ("_recent",)
+
+    def __init__(self) -> None:
+        self._recent: tuple[int, dict[None, Any]] = (0, {})
+
+    def _last(self) -> tuple[int, dict[None, Any]]:
+        total, link = self._recent
+        while link:
+            total, link = link[None]
+        return total, link
+
+    @property
+    def total(self) -> int:
+        """The sum so far."""
+        return self._last()[0]
+
+    def add(self, amount: int, ceiling: int) -> int:
+        """Add a positive amount and return the new total. Returns 0 without adding if that would exceed `ceiling`."""
+        while True:
+            total, link = self._last()
+            if total + amount > ceiling:
+                return 0
+            step: tuple[int, dict[None, Any]] = (total + amount, {})
+            if link.setdefault(None, step) is step:
+                self._recent = step
+                return total + amount
 
 
 def pack(*fields: int | bytes) -> bytes:

@@ -33,6 +33,7 @@ from tenure._api.locks import AsyncLock, Lock
 from tenure._api.locks.claims import ROLE
 from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
+from tenure._api.services.limit_calls import AsyncLimitCalls, LimitCalls
 from tenure._api.transactions import Transactions
 from tenure._api.watching import AsyncWatch, Watch
 
@@ -59,7 +60,7 @@ NOT_PICKLED = (
 BREATH = 1000  # a listing yields to other tasks after this many keys
 
 
-class KeyValue(LeaseReads, ServiceCalls):
+class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
     """The calls on keys and values. A `Store` has them all, and so has `Coordinator.kv`.
 
     Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
@@ -361,7 +362,7 @@ class KeyValue(LeaseReads, ServiceCalls):
         return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
 
 
-class AsyncKeyValue(AsyncServiceCalls):
+class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
     """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
 
     transactions: Transactions

@@ -29,7 +29,13 @@ if TYPE_CHECKING:
 __all__ = ["KINDS", "PREFIX", "Kind", "Problem", "listed", "log", "problem_of", "report", "resolve"]
 
 Kind: TypeAlias = Literal[
-    "setting_invalid", "settings_stale", "schedule_blocked", "job_overdue", "lock_lost", "lock_waits_for_itself"
+    "setting_invalid",
+    "settings_stale",
+    "schedule_blocked",
+    "job_overdue",
+    "lock_lost",
+    "lock_waits_for_itself",
+    "limits_uncounted",
 ]
 Name: TypeAlias = "tuple[Backend, Kind, bytes]"
 

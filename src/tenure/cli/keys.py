@@ -170,8 +170,9 @@ def watch(store: Store, prefix: str, count: int | None, as_json: bool) -> None:
 def locks(store: Store, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
     from tenure._api.locks.claims import ROLE
+    from tenure._api.services.limit_credit import CLAIM
 
-    held = store._backend.query([b"TENURE.LOCKS"], None)
+    held = [one for one in store._backend.query([b"TENURE.LOCKS"], None) if not one[0].startswith(CLAIM)]
     if not as_json:
         click.echo(f"kind {'token':>12} {'expires in':>12}  name" if held else "No lock is held.")
     for name, token, left_ms in held:

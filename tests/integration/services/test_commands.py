@@ -8,6 +8,8 @@ from click.testing import CliRunner
 from tests.integration.cli import processes
 
 import tenure
+from tenure._api.codec import locks
+from tenure._api.services.limit_credit import CLAIM
 from tenure.cli.app import app
 
 
@@ -35,6 +37,7 @@ def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run
 
 
 def test_locks(cluster, run):
+    cluster.leader._backend.send(locks.encode(locks.TAKE, CLAIM + b"of a rate limit", 1, 100_000), None)
     with cluster.leader.lock("nightly", ttl=100) as lock, cluster.leader.elected("chief", ttl=100) as role:
         rows = [json.loads(line) for line in run("locks", "--json").output.splitlines()]
         assert "s  nightly\n" in run("locks").output

@@ -1,16 +1,23 @@
-"""Rate limits: exact in one process, and within the stated error in several."""
+"""Rate limits: exact in one process, and within the stated error in several. Each connection counts as a process."""
 
 import asyncio
 import itertools
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
 from tests.integration.cli.processes import wait_until
+from tests.slowness import fast_enough, took_less
 
-from tenure._api import commands
+import tenure
+from tenure._api import codec, codec_python, commands, problems
+from tenure._api.services import limit_calls, limit_credit, limit_windows
+from tenure._api.services.limit_credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
 from tenure._api.services.limits import Limiter
+from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, Timeout
 from tenure.testing import Cluster
@@ -20,39 +27,226 @@ from .programs import run_program
 HOUR = 3600
 COUNTER = "tenure:limit:3600000:k"
 
+every_mode = pytest.mark.parametrize("exact", [None, False, True])
 
-@pytest.mark.parametrize("exact", [False, True])
+
+def units_of(store):
+    return store._limiter._credit.grants[-1].units
+
+
+def with_credit(store):
+    wait_until(lambda: store.limit("warm", 10**9, per=HOUR) and units_of(store), "the process gets credit")
+    return store
+
+
+def claims_in(store):
+    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(CLAIM)]
+
+
+def writes_of(store, counter=COUNTER):
+    """Returns a list that gets each later write of this store which names the counter."""
+    writes, backend = [], store._backend
+
+    def noting(send):
+        return lambda request, timeout_s: (
+            counter.encode() in request and writes.append(request),
+            send(request, timeout_s),
+        )[1]
+
+    backend.send, backend.send_async = noting(backend.send), noting(backend.send_async)
+    return writes
+
+
+@pytest.mark.long(keep=5)
+@every_mode
 def test_one_process_lets_exactly_the_limit_pass(store, exact):
     decisions = [store.limit("k", 3, per=HOUR, exact=exact) for _ in range(4)]
     assert [(bool(one), one.remaining) for one in decisions] == [(True, 2), (True, 1), (True, 0), (False, 0)]
     assert decisions[0].retry_after == 0
     assert HOUR - 60 < decisions[-1].retry_after < HOUR + 1
     assert store.ttl(COUNTER) <= HOUR
+    assert not store.limit(b"k", 3, per=timedelta(hours=1), exact=exact, timeout=timedelta(seconds=30))
     assert store.limit("k", 10, per=HOUR, exact=exact), "a raised limit applies at once"
     assert store.limit("k", 3, per=60, exact=exact), "another window length is another limit"
     assert not store.limit("other", 0, per=HOUR, exact=exact)
+    assert sum(store.limit("large", 80, per=HOUR, exact=exact).allowed for _ in range(90)) == 80
 
 
-@pytest.mark.parametrize("exact", [False, True])
-def test_a_request_passes_after_retry_after(connect, exact):
+@pytest.mark.long(keep=3)
+@every_mode
+@pytest.mark.parametrize("sliding", [False, True])
+def test_a_request_passes_after_retry_after(connect, exact, sliding):
     store = connect()
-    while decision := store.limit("k", 2, per=0.2, exact=exact):
+    while decision := store.limit("k", 2, per=0.2, exact=exact, sliding=sliding):
         pass
     time.sleep(decision.retry_after)
-    assert store.limit("k", 2, per=0.2, exact=exact)
+    assert store.limit("k", 2, per=0.2, exact=exact, sliding=sliding)
 
 
-@pytest.mark.parametrize(("exact", "error"), [(False, 4 * 10), (True, 0)])
-def test_several_processes_stay_within_the_stated_error(connect, exact, error):
+@pytest.mark.parametrize(
+    ("exact", "limit", "error"), [(None, 10, 0), (None, 100, 25), (False, 100, 4 * 10), (True, 100, 0)]
+)
+def test_several_processes_stay_within_the_stated_error(connect, exact, limit, error):
     def passed(store):
-        return sum(store.limit("k", 100, per=HOUR, exact=exact).allowed for _ in range(50))
+        return sum(store.limit("k", limit, per=HOUR, exact=exact).allowed for _ in range(50))
 
     with ThreadPoolExecutor(8) as pool:
-        assert 100 <= sum(pool.map(passed, [connect() for _ in range(4)] * 2)) <= 100 + error
+        assert limit <= sum(pool.map(passed, [with_credit(connect()) for _ in range(4)] * 2)) <= limit + error
+
+
+def test_without_exactness_each_new_process_has_a_share(connect):
+    assert [bool(connect().limit("k", 1, per=HOUR, exact=False)) for _ in range(3)] == [True] * 3
+
+
+@pytest.mark.long(keep=2)
+@pytest.mark.parametrize("limit", [2, 20])
+def test_a_repeated_refusal_costs_no_write(store, limit):
+    while store.limit("k", limit, per=HOUR):
+        pass
+    wait_until(lambda: store.get(COUNTER) == b"%d" % limit, "all are counted")
+    writes, until = writes_of(store), time.monotonic() + 0.6
+    while time.monotonic() < until:
+        assert not store.limit("k", limit, per=HOUR)
+        time.sleep(0.01)
+    assert writes == []
+
+
+# -------------------------------------------------------------------------------------------------------------- credit
+
+
+def test_credit_is_shared_equally_and_released(connect, monkeypatch):
+    monkeypatch.setattr(limit_credit, "REVIEW_S", 0.05)
+    monkeypatch.setattr(limit_credit, "LISTED_PER_S", 1000)
+    stores = [with_credit(connect()) for _ in range(5)]
+
+    async def all_units():  # on the background thread, so that they are of one instant
+        return [units_of(store) for store in stores]
+
+    def is_equal():
+        units = background().run(all_units)
+        assert sum(units) <= ALL_UNITS
+        return all(ALL_UNITS // 5 * 3 // 4 <= one <= ALL_UNITS // 5 for one in units)
+
+    wait_until(is_equal, "each has a fifth")
+    for store in stores[1:]:
+        store.close()
+    wait_until(lambda: units_of(stores[0]) >= MAX_UNITS * 3 // 4, "the last one has about a tenth of a limit")
+    monkeypatch.setattr(limit_credit, "IDLE_S", 0.1)
+    wait_until(lambda: not claims_in(stores[0]), "the idle process releases its credit")
+    assert units_of(stores[0]) == 0
+
+
+def test_credit_is_renewed_and_is_not_used_once_it_is_lost(connect, monkeypatch):
+    for name, value in {"REVIEW_S": 0.02, "RENEW_S": 0.05}.items():
+        monkeypatch.setattr(limit_credit, name, value)
+    credit = with_credit(store := connect())._limiter._credit
+    until = (grant := credit.grants[-1]).until
+    wait_until(lambda: grant.until > until, "it is renewed")
+    claim = credit._claims[-1]
+    store._backend.send(codec.locks.encode(codec.locks.GIVE_BACK, claim.name, claim.holder), None)
+    wait_until(lambda: grant.units == 0 and units_of(store), "it is replaced by new credit")
+
+
+def test_members_that_can_only_list_all_locks_lend_credit_too(connect, monkeypatch):
+    monkeypatch.setattr(limit_credit, "holders_command", lambda first, end: [b"TENURE.UNKNOWN"])
+    with connect().lock("another lock"):
+        assert units_of(with_credit(connect())) == MAX_UNITS
+
+
+def test_new_credit_is_not_spent_on_a_full_window(store):
+    store.increment(COUNTER, 1000, ex=HOUR)
+    assert not with_credit(store).limit("k", 1000, per=HOUR)
+
+
+def test_with_credit_the_first_request_of_a_key_is_counted_later(store):
+    with_credit(store)._limiter._sender.queue = lambda window, is_pressing: None
+    writes = writes_of(store)
+    assert store.limit("k", 1000, per=HOUR) == (True, 999, 0)
+    assert writes == []
+
+
+def test_credit_that_is_older_than_a_window_needs_no_read(connect):
+    store = with_credit(connect())
+    time.sleep(0.1)
+    store._limiter._sender.ask = None
+    assert store.limit("k", 1000, per=0.1)
+
+
+# ----------------------------------------------------------------------------------------------- cost, peek and reset
+
+
+@pytest.mark.long(keep=3)
+@every_mode
+@pytest.mark.parametrize("unit", [1, 1000])
+def test_a_refused_large_request_leaves_room_for_small_ones(connect, exact, unit):
+    def ask(store, cost):
+        return store.limit("k", 10 * unit, per=HOUR, cost=cost * unit, exact=exact)
+
+    stores = [connect() for _ in range(4)]
+    with ThreadPoolExecutor(8) as pool:
+        assert sum(map(bool, pool.map(ask, stores * 2, [4] * 8))) == 2
+    refusal = ask(stores[0], 3)
+    assert refusal[:2] == (False, 2 * unit)
+    assert HOUR - 60 < refusal.retry_after < HOUR + 1
+    assert not ask(stores[0], 11)
+    assert [bool(ask(stores[0], 1)) for _ in range(3)] == [True, True, False]
+
+
+def test_peek_counts_nothing_and_sees_this_process_s_requests(store):
+    assert store.peek_limit("k", 1000, per=HOUR) == (True, 1000, 0)
+    assert COUNTER not in store
+    assert all(with_credit(store).limit("k", 1000, per=HOUR, cost=7) for _ in range(3))
+    assert store.peek_limit("k", 1000, per=HOUR) == (True, 979, 0)
+    refusal = store.peek_limit("k", 1000, per=HOUR, cost=980)
+    assert refusal[:2] == (False, 979)
+    assert HOUR - 60 < refusal.retry_after < HOUR + 1
+    assert store[COUNTER] == b"21"
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize(("limit", "sliding"), [(2, False), (30, False), (2, True)])
+def test_a_reset_unblocks_every_process(cluster, connect, limit, sliding):
+    key = f"{limit} {sliding}"
+    stores = [connect(), connect(), cluster.followers[0]]
+    for store in stores:
+        while store.limit(key, limit, per=1000 * HOUR, sliding=sliding):
+            pass
+    wait_until(lambda: not any(one._limiter._sender.unsent for one in stores), "all are counted")
+    stores[0].reset_limit(key, per=1000 * HOUR)
+    assert stores[0].peek_limit(key, limit, per=1000 * HOUR, sliding=sliding).remaining == limit
+    time.sleep(0.6)
+    for store in stores[1:]:
+        fast_enough(store.limit(key, limit, per=1000 * HOUR, sliding=sliding), "a read took over a tenth of a second")
+
+
+def test_a_reset_also_drops_the_counts_that_are_not_sent_yet(store):
+    for _ in range(5):
+        store.limit("k", 1000, per=HOUR, exact=False)
+    store.reset_limit("k", per=HOUR)
+    assert store.limit("k", 1000, per=HOUR).remaining == 999
+    assert store.peek_limit("k", 1000, per=HOUR).remaining == 999
+
+
+@pytest.mark.long(keep=3)
+@every_mode
+@pytest.mark.parametrize("limit", [8, 40])
+def test_a_sliding_window_weighs_the_previous_one(connect, monkeypatch, exact, limit):
+    def passed_at(hours):
+        monkeypatch.setattr(limit_windows, "time", SimpleNamespace(time_ns=lambda: int(hours * HOUR * 1e9)))
+        with connect() as store:
+            assert hours < 7 or not store.limit("k", 1, per=HOUR, sliding=True), "and the process has seen the counts"
+            return sum(store.limit("k", limit, per=HOUR, sliding=True, exact=exact).allowed for _ in range(limit + 2))
+
+    assert passed_at(6.9) == limit
+    assert passed_at(7.25) == limit // 4
+    assert passed_at(7.75) == limit // 2
+
+
+# ---------------------------------------------------------------------------------------------------------- the counts
 
 
 def test_many_requests_share_a_write_and_close_sends_the_rest(cluster, connect):
-    store, before = connect(), cluster.leader.snapshot().version
+    store, before = with_credit(connect()), cluster.leader.snapshot().version
     assert all(store.limit("k", 10**6, per=HOUR) for _ in range(10_000))
     store.close()
     wait_until(lambda: cluster.leader.get(COUNTER) == b"10000", "all are counted")
@@ -62,7 +256,7 @@ def test_many_requests_share_a_write_and_close_sends_the_rest(cluster, connect):
 
 
 def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time(cluster, connect):
-    store, before = connect(), cluster.leader.snapshot().version
+    store, before = with_credit(connect()), cluster.leader.snapshot().version
     began, requests = time.monotonic(), 0
     while time.monotonic() - began < 0.6:
         requests += store.limit("k", 10**6, per=HOUR).allowed
@@ -74,19 +268,39 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
     assert sum(store.limit("k", 2000, per=HOUR).allowed for _ in range(2000)) == 2000 - requests
 
 
-@pytest.mark.parametrize("key", ["k", b"k", "größe"])
-def test_the_compiled_shortcut_decides_as_the_limiter_does(key):
-    def outcomes(call, limit, count, unconfirmed, left_s):
-        limiter = Limiter(SimpleNamespace(check=lambda: None))
-        limiter._thread = "none is started"
-        window = limiter._begin((commands.key_bytes(key), 60), now_s() + left_s - 60)
-        window.count, window.unconfirmed = count, unconfirmed
-        decision = getattr(limiter, call)(key, limit, 60)
-        state = (window.unconfirmed, len(limiter._unsent), len(limiter._unhurried), limiter._is_urgent.is_set())
+@pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
+def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact):
+    def outcomes(call, limit, cost, others, unconfirmed, left_s, age_s):
+        limiter, calls = Limiter(SimpleNamespace(attach=lambda: None, view=lambda: None)), []
+        limiter._sender.queue = lambda window, is_pressing: calls.append(is_pressing)
+        limiter._sender.hurry = lambda window: calls.append("hurry")
+        window = limiter._window((commands.key_bytes(key), 60, False), now := now_s())
+        window.others, window.end, window.is_end_known, window.seen_at = others, now + left_s, True, now - age_s
+        window.grant = Grant(MAX_UNITS, 0, now + 100 - age_s, 0)
+        window.passed.add(unconfirmed, 100)
+        limiter._backend.check = lambda: None
+        decision = getattr(limiter, call)(key, limit, 60, cost, False, exact)
+        state = (window.unconfirmed(), calls)
         return decision if decision is None else (type(decision), *decision[:2], round(decision[2], -2)), state
 
-    for case in itertools.product((0, 20, 80, 2**70), (-5, 0, 3, 76, 77, 80, 2**63 - 1), range(9), (-1, 1000)):
+    counts = (-5, 0, 3, 76, 77, 80, 2**63 - 1)
+    for case in itertools.product((0, 4, 80, 2**70), (1, 3), counts, (0, 1, 3, 7, 8), (-1, 1000), (-100, 200)):
         assert outcomes("decide_quickly", *case) == outcomes("decide_now", *case), case
+
+
+@pytest.mark.parametrize("tally", [codec.Tally, codec_python.Tally])
+def test_a_tally_gives_each_total_to_one_thread(tally):
+    def totals(_):
+        return list(iter(lambda: shared.add(3, 30_001), 0))
+
+    shared, interval_s = tally(), sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            assert sorted(itertools.chain(*pool.map(totals, range(4)))) == list(range(3, 30_001, 3))
+    finally:
+        sys.setswitchinterval(interval_s)
+    assert shared.total == 30_000
 
 
 def test_a_cancelled_task_does_not_disturb_the_others(store):
@@ -102,61 +316,116 @@ def test_a_cancelled_task_does_not_disturb_the_others(store):
     assert asyncio.run(passed()) == 20
 
 
+def test_waiting_requests_share_writes(connect):
+    async def passed():
+        decisions = await asyncio.gather(*(store.aio.limit(f"k{one % 100}", 5, per=HOUR) for one in range(1000)))
+        return sum(map(bool, decisions))
+
+    writes = writes_of(store := connect(), "tenure:limit:")
+    assert asyncio.run(passed()) == 500
+    assert len(writes) < 100
+
+
 def test_without_a_majority_only_the_share_passes():
-    with Cluster(2) as cluster:
+    with Cluster(2, redis=True) as cluster:
+        store = with_credit(cluster.stores[1])
+        assert [bool(store.limit("full", 1, per=HOUR)) for _ in range(2)] == [True, False]
         cluster.stop(2, graceful=False)
-        store = cluster.stores[1]
-        assert all(store.limit("k", 50, per=HOUR) for _ in range(5))
-        with pytest.raises(Timeout):
-            store.limit("k", 50, per=HOUR, timeout=0.05)
-        with pytest.raises(Timeout):
-            asyncio.run(store.aio.limit("k", 50, per=HOUR, timeout=0.05))
-        cluster.start(2)
-        assert store.limit("k", 50, per=HOUR, timeout=40).remaining <= 44
+        with tenure.connect(cluster.engines[1].redis_address) as newcomer:
+            for one in (store, newcomer):
+                assert all(one.limit("k", 50, per=HOUR, timeout=0.05) for _ in range(5))
+                for key, limit in (("k", 50), ("small", 5)):
+                    began = time.monotonic()
+                    with pytest.raises(Timeout):
+                        one.limit(key, limit, per=HOUR, timeout=0.05)
+                    took_less(time.monotonic() - began, 0.25)
+            with pytest.raises(Timeout):
+                asyncio.run(store.aio.limit("k", 50, per=HOUR, timeout=0.05))
+            assert not store.limit("full", 1, per=HOUR), "a refusal stays"
+            cluster.start(2)
+            assert store.limit("k", 50, per=HOUR, timeout=40).remaining <= 44
 
 
-def test_a_damaged_counter_fails_only_its_own_limit(connect):
+def test_a_request_that_passes_while_its_answer_is_late_counts_once(cluster, connect):
+    async def late(request, timeout_s):
+        answer = await send(request, timeout_s)
+        await asyncio.sleep(0.3)
+        return answer
+
     store = connect()
+    send, store._backend.send_async = store._backend.send_async, late
+    assert store.limit("k", 100, per=HOUR, timeout=0.05)
+    assert store.peek_limit("k", 100, per=HOUR).remaining == 99
+    assert cluster.leader[COUNTER] == b"1"
+
+
+@pytest.mark.long(keep=3)
+@every_mode
+def test_a_damaged_counter_fails_only_its_own_limit(store, exact):
     store[COUNTER] = b"text"
-    assert store.limit("k", 5, per=HOUR)
-    with pytest.raises(InvalidArgument, match="not a number"):
-        store.limit("k", 5, per=HOUR)
-    assert all(store.limit("other", 5, per=HOUR) for _ in range(5))
+    if exact is False:
+        assert store.limit("k", 5, per=HOUR, exact=exact)
+    for cost in (1, 2):
+        with pytest.raises(InvalidArgument, match="not a number"):
+            store.limit("k", 5, per=HOUR, cost=cost, exact=exact)
+    assert all(store.limit("other", 5, per=HOUR, exact=exact) for _ in range(5))
     del store[COUNTER]
-    assert store.limit("k", 5, per=HOUR)
+    assert store.limit("k", 5, per=HOUR, exact=exact)
 
 
-def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect):
-    store = connect()
+def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect, caplog, monkeypatch):
+    store, reports = connect(), []
+    monkeypatch.setattr(problems, "report", lambda backend, kind, *rest, lasting: reports.append(kind))
 
     def fail(*arguments):
         raise MemoryError
 
-    store._backend.send = fail
-    assert store.limit("k", 5, per=HOUR)
+    store._backend.send_async = fail
+    assert store.limit("k", 5, per=HOUR, exact=False)
     with pytest.raises(MemoryError):
         store.limit("k", 5, per=HOUR, timeout=10)
-    del store._backend.send
+    wait_until(lambda: "rate limits cannot be counted" in caplog.text, "it is logged")
+    assert reports[0] == "limits_uncounted"
+    del store._backend.send_async
     wait_until(lambda: store.get(COUNTER) == b"1", "the count arrives")
 
 
 def test_ended_windows_are_forgotten(connect):
     store = connect()
     for number in range(1000):
-        store.limit(f"old:{number}", 0, per=0.01)
-    time.sleep(0.01)
+        store.limit(f"old:{number}", 5, per=0.01, exact=False)
     for number in range(600):
-        store.limit(f"new:{number}", 5, per=HOUR)
-    assert len(store._background.limiter.get()._windows) == 600
-    wait_until(lambda: len(list(store.keys("tenure:limit:"))) == 600, "more than one batch is counted")
+        store.limit(f"new:{number}", 5, per=HOUR, exact=False)
+    wait_until(lambda: len(list(store.keys("tenure:limit:3600000:"))) == 600, "more than one batch is counted")
+    wait_until(lambda: store.limit("k", 10**9, per=HOUR) and len(store._limiter._windows) == 601, "they are dropped")
 
 
-def test_wrong_arguments(connect):
+def test_where_no_thread_may_stay_each_call_asks_the_group(connect, monkeypatch):
+    monkeypatch.setattr(limit_calls, "may_keep_threads", lambda: False)
     store = connect()
-    for name, value in [("limit", -1), ("limit", 1.5), ("limit", True), ("per", 0), ("key", 42), ("key", "k" * 1001)]:
-        for exact in (False, True):
+    assert store.limit("k", 1000, per=HOUR)
+    assert store.limit("k", 1000, per=HOUR, cost=5, exact=False)
+    assert store[COUNTER] == b"6"
+    assert store.peek_limit("k", 1000, per=HOUR).remaining == 994
+    store.reset_limit("k", per=HOUR)
+    assert COUNTER not in store
+    assert store._limiter is None
+
+
+@every_mode
+def test_wrong_arguments(connect, exact):
+    store = connect()
+    assert store.limit("k", 1000, per=1, exact=exact)
+    wrong = {
+        "limit": (-1, 1.5, True),
+        "cost": (0, -1, 1.0, True, 2**63),
+        "per": (0, timedelta(0), "1", []),
+        "key": (42, "k" * 1001),
+    }
+    for name, values in wrong.items():
+        for value in values:
             with pytest.raises(InvalidArgument, match=f"^{name}: "):
-                store.limit(**{"key": "k", "limit": 1, "per": 1, name: value}, exact=exact)
+                store.limit(**{"key": "k", "limit": 1000, "per": 1, name: value}, exact=exact)
 
 
 def test_a_forked_child_counts_only_its_own_requests(cluster, addresses):

@@ -241,12 +241,22 @@ def test_locks_and_roles(store, plain, take):
         assert later.token > lock.token
 
 
-@pytest.mark.parametrize("exact", [False, True])
+@pytest.mark.parametrize("exact", [None, False, True])
 def test_limit(store, request, exact):
     decisions = [store.limit(request.node.name, 2, per=1000, exact=exact) for _ in range(4)]
     assert isinstance(decisions[0], tenure.Decision)
     assert [bool(one) for one in decisions] == [True, True, False, False]
     assert decisions[-1].retry_after > 900
+
+
+@pytest.mark.parametrize("sliding", [False, True])
+def test_cost_peek_and_reset_of_a_limit(store, request, sliding):
+    key, per = request.node.name, timedelta(days=1000)
+    assert store.limit(key, 5, per=per, cost=4, sliding=sliding).remaining == 1
+    assert store.peek_limit(key, 5, per=per, sliding=sliding) == (True, 1, 0)
+    assert not store.limit(key, 5, per=per, cost=2, sliding=sliding)
+    store.reset_limit(key, per=per)
+    assert store.limit(key, 5, per=per, cost=5, sliding=sliding)
 
 
 def test_settings(store, plain, needs):

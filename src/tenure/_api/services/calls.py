@@ -1,18 +1,16 @@
-"""`limit`, `every` and `settings`: the part of `KeyValue` and `AsyncKeyValue` that works in the background."""
+"""`every` and `settings`: the part of `KeyValue` and `AsyncKeyValue` that works in the background."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
-from tenure._api.commands import key_bytes, outcome
+from tenure._api.commands import key_bytes
 from tenure._api.locks.blocks import Caller
 from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
-from tenure._api.services.limits import exact_decision, exact_request
 from tenure._api.services.registry import Services
 from tenure._api.services.schedule_plans import Plan
-from tenure._process.forks import is_uwsgi_master, this_process
-from tenure.config import check_seconds
+from tenure._process.forks import this_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,7 +18,6 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
-    from tenure._api.services.limits import Decision, Limiter
     from tenure._api.services.schedules import Schedule
     from tenure.config import Duration
 
@@ -36,34 +33,6 @@ class ServiceCalls:
 
     _groups: Groups
     _background: Services | None = None
-    _limiter: Limiter | None = None  # that of `_background`, without a call for each request
-
-    def limit(self, key: Key, limit: int, *, per: float, exact: bool = False, timeout: float | None = None) -> Decision:
-        """Count a request against a rate limit of the whole group. The result is true if the request may pass.
-
-        Most calls are decided in this process's memory. In return, each process may let a tenth of the limit (at least
-        one request) too many pass.
-
-        Args:
-            key: what is limited, such as "login:42".
-            limit: how many requests may pass in one window.
-            per: the length of a window in seconds. A window begins with its first request.
-            exact: count at the leader, by one write for each call. The limit is then never exceeded.
-            timeout: seconds to wait if the group must be asked.
-
-        Raises:
-            Timeout: the group had to be asked and did not answer.
-        """
-        if timeout is not None:
-            check_seconds("timeout", timeout)
-        limiter = None if exact else self._limiter
-        if not exact and (limiter is None or not limiter.here[0]):
-            limiter = self._limiter_of(key)
-        if limiter is None:
-            answer = self._groups.owner_of(key).send(exact_request(key, limit, per), timeout)
-            return exact_decision(outcome(answer), limit)
-        decision = limiter.decide_quickly(key, limit, per)
-        return limiter.decide(key, limit, per, timeout) if decision is None else decision
 
     def every(
         self,
@@ -116,13 +85,6 @@ class ServiceCalls:
         settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict)
         return settings
 
-    def _limiter_of(self, key: Key) -> Limiter | None:
-        """Returns None where no thread may send the counts. The leader then counts each request."""
-        if is_uwsgi_master():
-            return None
-        self._limiter = limiter = self._services().limiter.get()
-        return limiter
-
     def _services(self) -> Services:
         self._groups.check()
         with this_process().making:
@@ -146,28 +108,6 @@ class AsyncServiceCalls:
     """A base of `AsyncKeyValue`."""
 
     _store: ServiceCalls
-
-    async def limit(
-        self,
-        key: Key,
-        limit: int,
-        *,
-        per: float,
-        exact: bool = False,
-        timeout: float | None = None,  # noqa: ASYNC109
-    ) -> Decision:
-        """As `KeyValue.limit`. It suspends only if the group must be asked."""
-        store = self._store
-        if timeout is not None:
-            check_seconds("timeout", timeout)
-        limiter = None if exact else store._limiter
-        if not exact and (limiter is None or not limiter.here[0]):
-            limiter = store._limiter_of(key)
-        if limiter is None:
-            answer = await store._groups.owner_of(key).send_async(exact_request(key, limit, per), timeout)
-            return exact_decision(outcome(answer), limit)
-        decision = limiter.decide_quickly(key, limit, per)
-        return await limiter.decide_async(key, limit, per, timeout) if decision is None else decision
 
     def every(
         self,

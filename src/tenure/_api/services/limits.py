@@ -1,141 +1,66 @@
-"""Rate limits: requests are counted in this process, and a thread adds them to the group's counters.
+"""`Limiter`: decides the requests of rate limits in one process, from memory where that is safe.
 
-The group has one counter for each limit. The counter's TTL is the window, so no wall clock is involved. A process lets
-a request pass without asking while both of these hold:
+The group has one counter for each window of a limit. A request passes in one of two ways. Either the group has counted
+it within the limit, or it passes *ahead* of the group and is counted soon after. These invariants hold for each window:
 
-    unconfirmed < max(1, limit // SHARES)
-    count + unconfirmed < limit
+1. A request passes only if the last count that the process saw, and all that it has let pass since, leave room for it.
+2. The process is ahead by at most its *share*: nothing for a limit up to `EXACT_UP_TO`, and otherwise the part of the
+   limit that its credit stands for. All processes together have a quarter (`limit_credit`).
+3. Credit is used only with a count that was seen after the credit began. Without a count, the credit must be older
+   than the window can be. So credit that moves to another process is not spent again on a window that is full.
 
-`count` is the last value of the counter that the process saw. `unconfirmed` is the number of requests that it let pass
-since. It refuses once `count >= limit`, and otherwise waits for the counter's next value. When the counter reaches the
-limit, each process can therefore be at most one share ahead of it. Any thread.
+When a counter reaches its limit, each process can thus let at most its share pass before it learns of that, and the
+limit is exceeded by at most a quarter. Nothing is reserved for a key, so an idle process takes nothing from the others.
+
+With `exact=False`, and while the group does not answer, the share is a tenth of the limit and needs no credit.
+
+4. A refusal from memory rests on a count that is at most `FRESH_S` old, unless the group does not answer. So a reset
+   reaches every process by reads alone.
+
+Callers take no lock, and change shared state only by single atomic steps. A caller may be interrupted anywhere, or be
+called again by a signal handler; at worst, a request is counted that has not passed. Any thread, also without a GIL.
 """
 
 from __future__ import annotations
 
 import asyncio
-import functools
-import heapq
-import logging
+import contextlib
 import math
-import threading
-from concurrent import futures
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
-from tenure._api import commands
-from tenure._api.codec import LimitShortcut
-from tenure._compat.pickles import pickled_as_part_of
+from tenure._api.codec import UNDECIDED, LimitShortcut
+from tenure._api.services.limit_counters import number_in
+from tenure._api.services.limit_credit import NO_GRANT, UNIT_BITS
+from tenure._api.services.limit_sender import NO_ANSWER, Sender
+from tenure._api.services.limit_windows import Decision, Question, Window, check_amounts, name_of
+from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
-from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
+from tenure.errors import Closed, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
 
     from tenure._api.backend import Backend
     from tenure._api.commands import Key
+    from tenure._api.services.limit_windows import Name
+    from tenure.config import Duration
 
-__all__ = ["Decision", "Limiter", "exact_decision", "exact_request"]
+__all__ = ["Decision", "Limiter"]
 
-logger = logging.getLogger("tenure.limits")
+T = TypeVar("T")
 
-SHARES = 10  # a process may be ahead of the group by the limit divided by this
-PAUSE_S = 0.05  # between two writes, unless a share is running out
-LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
-IDLE_S = 10.0  # without requests, after which the thread ends
-BATCH = 500  # counters in one write
-MAX_KEY_BYTES = 1000  # keys come from clients, and one huge key must not fail the write of a whole batch
-NO_ANSWER = "limit: this process has used its share, and the group did not confirm the count in time"
+Waits: TypeAlias = "Generator[tuple[Question, float], None, T]"  # yields what to wait for, and until when
 
-Name: TypeAlias = "tuple[bytes, float]"  # the key, and the length of the window
-
-
-@pickled_as_part_of("tenure.coordinator")
-class Decision(NamedTuple):
-    """The answer of `store.limit`. It is true if the request may pass.
-
-    Attributes:
-        allowed: whether the request may pass.
-        remaining: how many more may pass in this window, as far as this process knows.
-        retry_after: seconds until the next one may pass; 0 while some remain.
-    """
-
-    allowed: bool
-    remaining: int
-    retry_after: float
-
-    def __bool__(self) -> bool:
-        return self.allowed
-
-
-new_tuple = tuple.__new__  # saves the Python frame of `Decision(...)`, which every request would pay for
-
-
-def check_limit(limit: object) -> None:
-    """Refuse a limit that is not a number of requests."""
-    if isinstance(limit, bool) or not isinstance(limit, int) or limit < 0:
-        raise InvalidArgument(f"limit: expected a whole number, 0 or more, not {limit!r}", field="limit")
-
-
-@functools.lru_cache(64)
-def window_ms(per: int) -> int:
-    """A checked `per` in milliseconds. A program has few of them, and each new key needs one."""
-    return commands.duration_ms("per", per)
-
-
-def counter_of(key: bytes, per: float) -> tuple[bytes, int]:
-    """The key of a limit's counter, and the length of its window in milliseconds."""
-    if len(key) > MAX_KEY_BYTES:
-        raise InvalidArgument(f"key: the key of a limit has at most {MAX_KEY_BYTES} bytes", field="key")
-    per_ms = window_ms(per) if type(per) is int else commands.duration_ms("per", per)
-    return b"tenure:limit:%d:%b" % (per_ms, key), per_ms
-
-
-def exact_request(key: Key, limit: int, per: float) -> bytes:
-    """The write that counts one request at the leader."""
-    check_limit(limit)
-    counter, per_ms = counter_of(commands.key_bytes(key), per)
-    return commands.count([(counter, 1, per_ms)])
-
-
-def exact_decision(answers: list[Any], limit: int) -> Decision:
-    """What the answer to `exact_request` means."""
-    count, left_ms = commands.counted(answers[0])
-    return Decision(count <= limit, max(0, limit - count), 0.0 if count < limit else (left_ms + 1) / 1000)
-
-
-class Window:
-    """What this process knows of one limit until the window ends."""
-
-    __slots__ = ("count", "counter", "end", "end_is_promised", "per_ms", "share", "unconfirmed", "update")
-
-    def __init__(self, name: Name, now: float) -> None:
-        self.counter, self.per_ms = counter_of(*name)
-        self.end = now + name[1]  # a guess until the group answers
-        self.end_is_promised = False  # to a caller that was refused
-        self.count = 0
-        self.share = 0
-        self.unconfirmed = 0
-        self.update: futures.Future[Exception | None] | None = None  # exists while callers wait for the count
-
-    def confirm(self, sent: int, count: int, left_ms: int, now: float) -> None:
-        """Take in the group's answer to a write of `sent` requests."""
-        self.unconfirmed -= sent
-        if self.end_is_promised:
-            self.count = max(self.count, count)
-        else:
-            self.count = count
-            self.end = now + (left_ms + 1) / 1000  # the group rounds its time down
-
-    def wake(self, error: Exception | None) -> None:
-        """Let the waiting callers decide again."""
-        if self.update is not None:
-            self.update.set_result(error)
-            self.update = None
+EXACT_UP_TO = 10
+SHARES = 10  # without credit, a share is the limit divided by this
+FRESH_S = 0.5
+OUTAGE_S = 2.0  # a group that is silent for this long, or for a call's timeout, counts as down
+MIN_WAIT_S = 0.1  # ... but never sooner: a short timeout alone must not lift the bound
 
 
 class Limiter:
-    """The limits of one store in one process.
+    """The limits of one store in one process. Making one starts nothing.
 
     Attributes:
         decide_quickly: `decide_now`, with its usual case in compiled code.
@@ -145,214 +70,223 @@ class Limiter:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self.here = this_process().here
-        self._lock = threading.Lock()
-        self._windows: dict[Name, Window] = {}
-        self._ends: list[tuple[float, Name]] = []  # a heap with one entry for each name in `_windows`
-        self._unsent: set[Window] = set()
-        self._unhurried: set[Window] = set()  # unsent, too, but the group's count is below a tenth of the limit
-        self._has_work = threading.Event()
-        self._is_urgent = threading.Event()
-        self._thread: threading.Thread | None = None
-        self._closed = False
-        self._failing = False
-        shortcut = LimitShortcut(self._windows, self._lock, now_s, Decision, SHARES, self.decide_now)
-        self.decide_quickly: Callable[[Key, int, float], Decision | None] = shortcut.decide_now
+        self._sender = sender = Sender(backend)
+        self._credit = sender.credit
+        self._windows = sender.windows
+        self._is_used = False
+        constants = (EXACT_UP_TO, SHARES, UNIT_BITS, FRESH_S)
+        shortcut = LimitShortcut(sender.windows, sender.unsent, Decision, constants, self._report, self.decide_now)
+        self.decide_quickly: Callable[[Key, int, Duration, int, bool, bool | None], Decision | None]
+        self.decide_quickly = shortcut.decide_now
 
-    # ----------------------------------------------------------------------------------------------------- callers
+    # ------------------------------------------------------------------------------------------------------ from memory
 
-    def decide_now(self, key: Key, limit: int, per: float) -> Decision | None:
-        """Decide from memory. Returns None if that needs a newer count."""
-        if type(limit) is not int or limit < 0:
-            check_limit(limit)
-        if type(per) is not int and type(per) is not float:
-            commands.duration_ms("per", per)
-        # Many requests run this, so most keys do without a call of `key_bytes`.
-        name = (key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per)
-        with self._lock:
-            now = now_s()
-            window = self._windows.get(name)
-            if window is None or window.end <= now:
-                window = self._begin(name, now)
-            if window.count >= limit:
-                window.end_is_promised = True
-                return new_tuple(Decision, (False, 0, window.end - now))
-            ahead, share = window.unconfirmed + 1, limit // SHARES or 1
-            remaining = limit - window.count - ahead
-            if ahead > share or remaining < 0:
-                return None
-            if ahead == 1:
-                window.share = share
-                self._queue(window)
-            elif ahead == share // 2:  # send early, so that the answer is here before the share is used up
-                self._hurry(window)
-            window.unconfirmed = ahead
-            return new_tuple(Decision, (True, remaining, 0.0 if remaining else window.end - now))
+    def decide_now(
+        self, key: Key, limit: int, per: Duration, cost: int, sliding: bool, exact: bool | None
+    ) -> Decision | None:
+        """Decide without waiting. Returns None if the group must be asked."""
+        if type(limit) is not int or limit < 0 or type(cost) is not int or cost != 1:
+            check_amounts(limit, cost)
+        name, now = name_of(key, per, sliding), now_s()
+        if cost > limit:
+            self._check()
+            return Window(name, now).refusal(limit, cost, now)
+        window = self._window(name, now)
+        if exact is not None:
+            share = limit // SHARES or 1
+        else:
+            share = window.grant.share_of(limit, now) if limit > EXACT_UP_TO else 0
+        if (decision := self._pass_ahead(window, limit, cost, share, exact, now)) is not None:
+            return decision
+        if is_known_to_be_full(window, limit, cost, now) and self._is_fresh(window, now):
+            return window.refusal(limit, cost, now)
+        return None
 
-    def decide(self, key: Key, limit: int, per: float, timeout_s: float | None) -> Decision:
-        """Wait for newer counts until the request can be decided."""
-        deadline = commands.deadline_of(timeout_s)
-        while (decision := self.decide_now(key, limit, per)) is None:
-            if (update := self._next_update(key, per)) is not None:
-                if not futures.wait([update], wait_s(deadline)).done:
-                    raise Timeout(NO_ANSWER + self._backend.diagnosis())
-                raise_if_failed(update.result(), deadline)
+    def _pass_ahead(
+        self, window: Window, limit: int, cost: int, share: int, exact: bool | None, now: float
+    ) -> Decision | None:
+        confirmed = window.confirmed
+        if cost > share or (decision := window.take(limit, cost, confirmed + share, now)) is None:
+            return None
+        ahead = window.passed.total - confirmed
+        self._report(window, limit, exact, ahead - cost < share // 2 <= ahead)
         return decision
 
-    async def decide_async(self, key: Key, limit: int, per: float, timeout_s: float | None) -> Decision:
-        """`decide` for asyncio."""
-        deadline = commands.deadline_of(timeout_s)
-        while (decision := self.decide_now(key, limit, per)) is None:
-            if (update := self._next_update(key, per)) is not None:
+    def _report(self, window: Window, limit: int, exact: bool | None, is_running_out: bool) -> None:
+        """Have a request counted that has passed. At half of a share, the answer can arrive before the rest is used."""
+        if window not in self._sender.unsent:
+            is_far_from_limit = window.is_end_known and 0 < window.others + window.confirmed < limit // SHARES
+            self._sender.queue(window, is_pressing=not is_far_from_limit)
+            if exact is None:
+                self._credit.want(now_s())
+        if is_running_out:
+            self._sender.hurry(window)
+
+    def _window(self, name: Name, now: float) -> Window:
+        window = self._windows.get(name)
+        if window is not None and now < window.end:
+            return window
+        self._check()
+        fresh = Window(name, now)
+        if not fresh.slides and (newest := self._credit.grants[-1]) is not NO_GRANT:
+            if newest.since <= now - name[1]:
+                fresh.grant = newest
+            elif (count := self._count_in_replica(fresh, newest.version)) is not None:
+                fresh.others, fresh.grant = count, newest
+            else:
+                fresh.grant = self._credit.held_since(now - name[1])
+        return self._sender.begin(fresh, window)
+
+    def _is_fresh(self, window: Window, now: float) -> bool:
+        if now - window.seen_at > FRESH_S:
+            count = self._count_in_replica(window, 0)
+            if not count or count < window.others + window.confirmed:
+                return False
+            window.seen_at = now
+        return True
+
+    def _count_in_replica(self, window: Window, version: int) -> int | None:
+        """Returns None if no replica of this version can tell at once."""
+        view = self._backend.view()
+        if view is None or view.version < version:
+            return None
+        try:
+            value = view.get(window.counters[0], False)
+            return None if value is UNDECIDED else number_in(value)
+        except InvalidArgument:  # the counter is damaged, which the group will say
+            return None
+
+    def _check(self) -> None:
+        if self._sender.is_closed:
+            raise Closed("the store is closed")
+        if self._is_used:
+            self._backend.check()
+        else:
+            self._backend.attach()
+            self._is_used = True
+
+    # -------------------------------------------------------------------------------------------------- with the group
+
+    def decide(
+        self, name: Name, limit: int, cost: int, exact: bool | None, deadline: float | None
+    ) -> Waits[Decision | None]:
+        """Ask the group about a request that `decide_now` has left open. Returns None after the deadline."""
+        began = now_s()
+        until = math.inf if deadline is None else max(deadline, began + MIN_WAIT_S)
+        uses_credit = exact is None and limit > EXACT_UP_TO
+        if uses_credit:
+            self._credit.want(began)
+        while self.here[0]:
+            window = self._window(name, now := now_s())
+            has_credit = uses_credit and cost <= self._credit.grants[-1].share_of(limit, now)
+            may_look = has_credit and not window.seen_at and not window.slides
+            question = Question(window, limit, cost, may_look=may_look, has_deadline=deadline is not None)
+            try:
+                outcome = yield from self._outcome_of(question, exact, began, until)
+            finally:
+                question.is_open = False
+            if isinstance(outcome, Exception):
+                raise outcome
+            if outcome is None:
+                outcome = self.decide_now(name[0], limit, name[1], cost, name[2], exact)
+            if outcome is not None or now_s() >= until:
+                return outcome
+        return None  # a signal handler has forked, and this is the child
+
+    def _outcome_of(
+        self, question: Question, exact: bool | None, began: float, until: float
+    ) -> Waits[Decision | Exception | None]:
+        """Wait for the answer. While the group is silent, repeat an old refusal, or use the share of an outage."""
+        sender, window, limit, cost = self._sender, question.window, question.limit, question.cost
+        silent_since = min(began, sender.silent_since)
+        down_at = silent_since + min(OUTAGE_S, until - began)
+        if began >= down_at and (decision := self._decide_alone(question, exact)) is not None:
+            return decision
+        sender.ask(question)
+        if is_known_to_be_full(window, limit, cost, began):
+            yield question, silent_since + MIN_WAIT_S
+            if question.is_open and is_known_to_be_full(window, limit, cost, now := now_s()):
+                return window.refusal(limit, cost, now)
+        yield question, min(down_at, until)
+        has_failed = isinstance(question.outcome, Exception) and sender.silent_since == -math.inf
+        if (question.is_open or has_failed) and (decision := self._decide_alone(question, exact)) is not None:
+            return decision
+        yield question, until
+        return question.outcome
+
+    def _decide_alone(self, question: Question, exact: bool | None) -> Decision | None:
+        """Decide while the group is down. Returns None if the share is used up."""
+        window, limit, cost = self._window(question.window.name, now := now_s()), question.limit, question.cost
+        if is_known_to_be_full(window, limit, cost, now):
+            return window.refusal(limit, cost, now)
+        decision = self._pass_ahead(window, limit, cost, limit // SHARES if limit > EXACT_UP_TO else 0, exact, now)
+        question.has_passed = decision is not None and window is question.window
+        return decision
+
+    def send_counts(self, names: list[Name], deadline: float | None) -> Waits[bool | None]:
+        """Wait until the group has counted what has passed of these limits. Returns None after the deadline."""
+        for name in names:
+            if (window := self._windows.get(name)) is not None and window.unconfirmed() > 0:
+                question = Question(window, 0, 0, has_deadline=deadline is not None)
                 try:
-                    async with asyncio.timeout(wait_s(deadline)):
-                        await asyncio.wrap_future(update)
-                except TimeoutError:
-                    raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.diagnosis)) from None
-                raise_if_failed(update.result(), deadline)
-        return decision
+                    self._sender.ask(question)
+                    yield question, math.inf if deadline is None else deadline
+                    if question.is_open:
+                        return None
+                finally:
+                    question.is_open = False
+                if isinstance(question.outcome, Timeout):
+                    raise question.outcome
+        return True
+
+    def wait(self, waits: Waits[T | None]) -> T:
+        """Block until `waits` has its result."""
+        result = None
+        try:
+            while True:
+                question, until = next(waits)
+                if question.is_open:
+                    background().wait_for(question.bell, question.is_answered, until - now_s())
+        except StopIteration as end:
+            result = cast("T | None", end.value)
+        finally:
+            waits.close()
+        if result is None:
+            raise Timeout(NO_ANSWER + self._backend.diagnosis())
+        return result
+
+    async def wait_async(self, waits: Waits[T | None]) -> T:
+        """See `wait`."""
+        result = None
+        try:
+            while True:
+                question, until = next(waits)
+                if question.is_open:
+                    await background().wait_for_async(question.bell, question.is_answered, until - now_s())
+        except StopIteration as end:
+            result = cast("T | None", end.value)
+        finally:
+            waits.close()
+        if result is None:
+            raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.diagnosis))
+        return result
+
+    # ---------------------------------------------------------------------------------------------------------- ending
+
+    def forget(self, names: list[Name]) -> None:
+        """Drop what this process knows of limits that it has reset."""
+        for name in names:
+            self._windows.pop(name, None)
 
     def close(self, timeout_s: float) -> None:
-        """Send the last counts and end the thread."""
-        with self._lock:
-            self._closed = True
-            self._windows.clear()
-            self._has_work.set()
-            self._is_urgent.set()
-            thread = self._thread
-        if thread is not None:
-            thread.join(timeout_s)
-
-    def _next_update(self, key: Key, per: float) -> futures.Future[Exception | None] | None:
-        """What to wait for. Returns None if the count has arrived meanwhile."""
-        with self._lock:
-            window = self._windows.get((commands.key_bytes(key), per))
-            if window is None or not window.unconfirmed or window.end <= now_s():
-                return None
-            if window.update is None:
-                window.update = futures.Future()
-                window.update.set_running_or_notify_cancel()  # a cancelled caller must not cancel it for the others
-            self._hurry(window)
-            return window.update
-
-    def _begin(self, name: Name, now: float) -> Window:
-        if self._closed:
-            raise Closed("the store is closed")
-        self._backend.check()
-        window = Window(name, now)
-        if name not in self._windows:
-            if self._ends and self._ends[0][0] <= now:
-                self._forget_some(now)
-            heapq.heappush(self._ends, (window.end, name))
-        self._windows[name] = window
-        return window
-
-    def _forget_some(self, now: float) -> None:
-        """Drop ended windows faster than new ones come, without a pause for all of them."""
-        for _ in range(4):
-            if not self._ends or self._ends[0][0] > now:
-                return
-            _, name = heapq.heappop(self._ends)
-            if (end := self._windows[name].end) > now:
-                heapq.heappush(self._ends, (end, name))
-            else:
-                del self._windows[name]
-
-    def _queue(self, window: Window) -> None:
-        if self._thread is None:
-            thread = threading.Thread(target=self._run, name="tenure-limits", daemon=True)
-            thread.start()
-            self._thread = thread
-        queue = self._unhurried if 0 < window.count < window.share else self._unsent
-        if not queue:
-            self._has_work.set()
-        queue.add(window)
-
-    def _hurry(self, window: Window) -> None:
-        self._queue(window)
-        self._unsent.add(window)
-        self._has_work.set()
-        self._is_urgent.set()
-
-    # -------------------------------------------------------------------------------------------------- the thread
-
-    def _run(self) -> None:
-        unhurried_at = 0.0
-        while True:
-            if not self._closed and not self._unhurried:
-                self._has_work.wait(IDLE_S)
-            if not self.here[0]:  # under gevent, a thread survives a fork
-                return
-            with self._lock:
-                if self._closed or now_s() >= unhurried_at:
-                    self._unsent |= self._unhurried
-                    self._unhurried, unhurried_at = set(), now_s() + LONG_PAUSE_S
-                windows, self._unsent = list(self._unsent), set()
-                self._has_work.clear()
-                self._is_urgent.clear()
-                if not windows and not self._unhurried:
-                    self._thread = None
-                    return
-            self._send_all(windows)
-            if not self._closed:
-                self._is_urgent.wait(PAUSE_S)
-
-    def _send_all(self, windows: list[Window]) -> None:
-        windows.sort(key=lambda window: window.update is None)  # those with waiting callers go first
-        for first in range(0, len(windows), BATCH):
-            try:
-                self._send(windows[first : first + BATCH])
-            except Exception as error:  # noqa: BLE001 - callers would wait for ever if the thread ended
-                self._fail(windows[first:], error)
-                return
-
-    def _send(self, windows: list[Window]) -> None:
-        with self._lock:
-            now, sent = now_s(), {}
-            for window in windows:
-                if window.unconfirmed and window.end > now:
-                    sent[window] = window.unconfirmed
-                else:  # requests of an ended window must not count against the next one
-                    window.wake(None)
-        if not sent:
-            return
-        request = commands.count([(one.counter, number, one.per_ms) for one, number in sent.items()])
-        answers = commands.outcome(self._backend.send(request, None))
-        self._failing = False
-        with self._lock:
-            now = now_s()
-            for (window, number), answer in zip(sent.items(), answers, strict=True):
-                try:
-                    window.confirm(number, *commands.counted(answer), now)
-                except TenureError as error:  # a client has stored something else under the counter's key
-                    window.wake(error)
-                    continue
-                if window.update is not None:
-                    window.wake(None)
-                if window.unconfirmed:
-                    self._queue(window)
-
-    def _fail(self, windows: list[Window], error: Exception) -> None:
-        """Keep the counts for the next write. After an unknown outcome, that errs on the side of refusing."""
-        is_final = self._closed or isinstance(error, Closed)
-        if not self._failing and not is_final:
-            logger.warning("rate limits cannot be counted in the group: %s", error)
-        self._failing = True
-        with self._lock:
-            for window in windows:
-                window.wake(error)
-                if not is_final:
-                    self._queue(window)
+        """Send the last counts and release the credit. It blocks, and may be called repeatedly."""
+        sender = self._sender
+        was_closed, sender.is_closed = sender.is_closed, True
+        self._windows.clear()
+        if self._is_used and not was_closed and self.here[0]:
+            with contextlib.suppress(Overdue, RuntimeError):  # if no thread can start, none had work either
+                background().run(sender.close, timeout_s)
 
 
-def wait_s(deadline: float | None) -> float | None:
-    """The time until `deadline`, in the form that waits accept."""
-    return None if deadline == math.inf else commands.left_of(deadline)
-
-
-def raise_if_failed(error: Exception | None, deadline: float | None) -> None:
-    """Raise if a caller should not go on waiting. Without a deadline, it waits as long as one write does."""
-    if isinstance(error, Timeout | OutcomeUnknown):
-        if deadline is None:
-            raise Timeout(f"{NO_ANSWER}: {error}") from error
-    elif error is not None:
-        raise error
+def is_known_to_be_full(window: Window, limit: int, cost: int, now: float) -> bool:
+    return window.used(now) + cost > limit and window.is_end_known and window.seen_at > 0

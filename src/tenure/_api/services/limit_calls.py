@@ -1,0 +1,171 @@
+"""`limit`, `peek_limit` and `reset_limit`: the part of `KeyValue` and `AsyncKeyValue` for rate limits."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._api.commands import deadline_of
+from tenure._api.services import limit_counters as counters
+from tenure._api.services.limit_windows import check_amounts, name_of
+from tenure._process.hosts import may_keep_threads
+from tenure.config import as_seconds
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.commands import Key
+    from tenure._api.groups import Groups
+    from tenure._api.services.limits import Decision, Limiter
+    from tenure._api.services.registry import Services
+    from tenure.config import Duration
+
+__all__ = ["AsyncLimitCalls", "LimitCalls"]
+
+
+class LimitCalls:
+    """A base of `KeyValue`."""
+
+    _groups: Groups
+    _services: Callable[[], Services]
+    _limiter: Limiter | None = None  # that of the services, without a call for each request
+
+    def limit(
+        self,
+        key: Key,
+        limit: int,
+        *,
+        per: Duration,
+        cost: int = 1,
+        sliding: bool = False,
+        exact: bool | None = None,
+        timeout: Duration | None = None,
+    ) -> Decision:
+        """Count a request against a rate limit of the whole group. The result is true if the request may pass.
+
+        A limit up to 10 is exact. A larger one is mostly decided in this process's memory, and all processes together
+        exceed it by at most a quarter.
+
+        Args:
+            key: what is limited, such as "login:42".
+            limit: how many requests may pass in one window.
+            per: the length of a window. A window begins with its first request.
+            cost: how many requests this one counts as.
+            sliding: limit the last `per` seconds instead, estimated from two windows.
+            exact: True: ask the leader in each call, so that no limit is exceeded. False: each process may let a tenth
+                of the limit (at least one request) pass without asking, however many processes there are.
+            timeout: how long to wait if the group must be asked.
+
+        Raises:
+            Timeout: the group had to be asked and did not answer.
+        """
+        if timeout is not None:
+            timeout = as_seconds("timeout", timeout)
+        limiter = None if exact else self._limiter
+        if not exact and (limiter is None or not limiter.here[0]):
+            limiter = self._limiter_of(key)
+        if limiter is None:
+            check_amounts(limit, cost)
+            steps = counters.count_alone(name_of(key, per, sliding), limit, cost)
+            return counters.perform(self._groups.owner_of(key), steps, deadline_of(timeout))
+        decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
+        if decision is None:
+            return limiter.wait(limiter.decide(name_of(key, per, sliding), limit, cost, exact, deadline_of(timeout)))
+        return decision
+
+    def peek_limit(
+        self,
+        key: Key,
+        limit: int,
+        *,
+        per: Duration,
+        cost: int = 1,
+        sliding: bool = False,
+        timeout: Duration | None = None,
+    ) -> Decision:
+        """Say whether `limit` would let a request pass, without counting it. It reads the group's count."""
+        check_amounts(limit, cost)
+        name, deadline = name_of(key, per, sliding), deadline_of(timeout)
+        if (limiter := self._limiter_of(key)) is not None:
+            limiter.wait(limiter.send_counts([name], deadline))
+        return counters.perform(self._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
+
+    def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:
+        """Set the count of a limit to 0, whether it slides or not. Other processes stop refusing within a second."""
+        names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
+        if (limiter := self._limiter_of(key)) is not None:
+            limiter.wait(limiter.send_counts(names, deadline))
+        counters.perform(self._groups.owner_of(key), counters.reset(names), deadline)
+        if limiter is not None:
+            limiter.forget(names)
+
+    def _limiter_of(self, key: Key) -> Limiter | None:
+        """Returns None where the background thread cannot send the counts. Each call then asks the group itself."""
+        if not may_keep_threads():
+            return None
+        try:
+            self._groups.owner_of(key).check_async()
+        except InvalidArgument:
+            return None
+        self._limiter = limiter = self._services().limiter.get()
+        return limiter
+
+
+class AsyncLimitCalls:
+    """A base of `AsyncKeyValue`."""
+
+    _store: LimitCalls
+
+    async def limit(
+        self,
+        key: Key,
+        limit: int,
+        *,
+        per: Duration,
+        cost: int = 1,
+        sliding: bool = False,
+        exact: bool | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+    ) -> Decision:
+        """As `KeyValue.limit`. It suspends only if the group must be asked."""
+        store = self._store
+        if timeout is not None:
+            timeout = as_seconds("timeout", timeout)
+        limiter = None if exact else store._limiter
+        if not exact and (limiter is None or not limiter.here[0]):
+            limiter = store._limiter_of(key)
+        if limiter is None:
+            check_amounts(limit, cost)
+            steps = counters.count_alone(name_of(key, per, sliding), limit, cost)
+            return await counters.perform_async(store._groups.owner_of(key), steps, deadline_of(timeout))
+        decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
+        if decision is None:
+            waits = limiter.decide(name_of(key, per, sliding), limit, cost, exact, deadline_of(timeout))
+            return await limiter.wait_async(waits)
+        return decision
+
+    async def peek_limit(
+        self,
+        key: Key,
+        limit: int,
+        *,
+        per: Duration,
+        cost: int = 1,
+        sliding: bool = False,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+    ) -> Decision:
+        """As `KeyValue.peek_limit`."""
+        check_amounts(limit, cost)
+        store, name, deadline = self._store, name_of(key, per, sliding), deadline_of(timeout)
+        if (limiter := store._limiter_of(key)) is not None:
+            await limiter.wait_async(limiter.send_counts([name], deadline))
+        return await counters.perform_async(store._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
+
+    async def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
+        """As `KeyValue.reset_limit`."""
+        names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
+        if (limiter := self._store._limiter_of(key)) is not None:
+            await limiter.wait_async(limiter.send_counts(names, deadline))
+        await counters.perform_async(self._store._groups.owner_of(key), counters.reset(names), deadline)
+        if limiter is not None:
+            limiter.forget(names)

@@ -1,0 +1,242 @@
+"""The reads and writes of rate limits' counters. They use only commands that the members of 3757888 know.
+
+Each procedure is a generator that yields its requests, so it is written once for threads and for asyncio. Only one
+procedure works on a window at a time.
+
+Adding to a counter needs no read and never conflicts, but it also counts a request that is then refused. That does no
+harm if the window is full. Where it would take room from later requests, `count_carefully` reads first and writes by
+compare-and-set. Nothing is ever subtracted: a refund could arrive in the next window.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from tenure._api import commands
+from tenure._api.codec import encode
+from tenure._api.commands import left_of, outcome
+from tenure._api.reads import TTL_MS, VALUES, read, read_async
+from tenure._api.services.limit_credit import NO_GRANT
+from tenure._api.services.limit_windows import MAX_TOTAL, Decision, Question, Window, counter_of
+from tenure._process.clock import now_s
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from tenure._api.backend import Backend
+    from tenure._api.reads import Read
+    from tenure._api.services.limit_credit import Grant
+    from tenure._api.services.limit_windows import Name
+
+__all__ = [
+    "Batch",
+    "Steps",
+    "count_alone",
+    "count_carefully",
+    "count_together",
+    "fitting",
+    "look",
+    "needs_care",
+    "number_in",
+    "peek",
+    "perform",
+    "perform_async",
+    "reset",
+]
+
+T = TypeVar("T")
+
+Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yields a write or a read
+Batch: TypeAlias = "dict[Window, list[Question]]"
+
+SMALL_PART = 64  # a refused request may use up the limit divided by this
+MAX_CONFLICTS = 12  # more than the requests that a small limit lets pass, so only a busy large one gets that far
+
+
+def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
+    """Send the requests of a procedure, and return its result."""
+    reply = None
+    while True:
+        try:
+            step = steps.send(reply)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        left_s = left_of(deadline)
+        reply = outcome(backend.send(step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
+
+
+async def perform_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
+    """See `perform`."""
+    reply = None
+    while True:
+        try:
+            step = steps.send(reply)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        if isinstance(step, bytes):
+            reply = outcome(await backend.send_async(step, left_of(deadline)))
+        else:
+            reply = await read_async(backend, *step, left_of(deadline))
+
+
+# ------------------------------------------------------------------------------------------ for one call, by its caller
+
+
+def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
+    """Decide one request at the leader."""
+    if cost == 1 and not name[2]:
+        counter, per_ms = counter_of(*name[:2])
+        count, left_ms = commands.counted((yield commands.count([(counter, 1, per_ms)]))[0])
+        return Decision(count <= limit, max(0, limit - count), 0.0 if count < limit else (left_ms + 1) / 1000)
+    window = Window(name, now_s())
+    question = Question(window, limit, cost)
+    yield from count_carefully(window, [question], NO_GRANT)
+    if isinstance(question.outcome, Exception):
+        raise question.outcome
+    return window.refusal(limit, cost, now_s()) if question.outcome is None else question.outcome
+
+
+def peek(name: Name, limit: int, cost: int) -> Steps[Decision]:
+    """Say whether a request would pass."""
+    window = Window(name, now_s())
+    yield from survey(window, NO_GRANT)
+    remaining = limit - window.used(now := now_s())
+    return Decision(True, remaining, 0.0) if cost <= remaining else window.refusal(limit, cost, now)
+
+
+def reset(names: list[Name]) -> Steps[None]:
+    """Delete the counters of these limits."""
+    yield commands.delete([counter for name in names for counter in Window(name, now_s()).counters])
+
+
+# ----------------------------------------------------------------------------------------- for the windows of a process
+
+
+def needs_care(question: Question, now: float) -> bool:
+    """Whether counting this request would harm later ones if it were refused."""
+    window = question.window
+    is_large = question.cost * SMALL_PART > question.limit
+    if window.slides:  # it is never full for long, so each refusal that is counted takes the place of a request
+        is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
+        return question.cost > 0 and (is_large or is_stale or window.used(now) * 4 > question.limit * 3)
+    return is_large and question.cost > 1
+
+
+def fitting(window: Window, questions: list[Question], now: float) -> list[Question]:
+    """The questions that can pass together, as far as this process knows."""
+    used, chosen = window.used(now), []
+    for question in questions:
+        if question.is_open and question.cost and used + question.cost <= question.limit:
+            used += question.cost
+            chosen.append(question)
+    return chosen
+
+
+def count_together(batch: Batch, grant: Grant) -> Steps[None]:
+    """Add what has passed and what asks to pass to the counters of many windows, in one write."""
+    asked_at = now_s()
+    parts, additions = [], []
+    for window, questions in batch.items():
+        sent, counted = window.unconfirmed(), questions and fitting(window, questions, asked_at)
+        parts.append((window, sent, counted))
+        additions.append((window.counters[0], sent + cost_of(counted) if counted else sent, window.ttl_ms))
+        if window.slides:  # other processes may have added to it late
+            additions.append((window.counters[1], 0, window.ttl_ms // 2))
+    answers = iter((yield commands.count(additions)))
+    now = now_s()
+    for window, sent, counted in parts:
+        answer, previous = next(answers), next(answers) if window.slides else (0, 0)
+        try:
+            count, left_ms = commands.counted(answer)
+            window.previous = commands.counted(previous)[0]
+        except TenureError as error:  # a client has stored something else under the counter's key
+            for question in batch[window]:
+                question.answer(error)
+        else:
+            window.learn_end(left_ms, asked_at, now)
+            confirm(window, count, sent, counted, grant, now)
+
+
+def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
+    """Count those of the questions that fit, and no others. Afterwards the window's end is known if it has begun."""
+    if window.unconfirmed():
+        yield from count_together({window: []}, grant)
+    for _ in range(MAX_CONFLICTS):
+        stored = yield from survey(window, grant)
+        if not (counted := fitting(window, questions, asked_at := now_s())):
+            return
+        if not any(needs_care(question, asked_at) for question in counted):  # far from the limit: avoid conflicts
+            break
+        count = number_in(stored) + cost_of(counted)
+        condition = (b"NX", b"PX", b"%d" % window.ttl_ms) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
+        if (yield encode((b"SET", window.counters[0], b"%d" % count, *condition))):
+            if stored is None:
+                window.learn_end(window.ttl_ms, asked_at, now_s())
+            confirm(window, count, 0, counted, grant, now_s())
+            return
+    yield from count_together({window: questions}, grant)
+
+
+def look(batch: Batch, grant: Grant) -> Steps[None]:
+    """Read the counts of many windows at once."""
+    values = iter((yield VALUES, [counter for window in batch for counter in window.counters]))
+    for window, questions in batch.items():
+        found = [next(values) for _ in window.counters]
+        try:
+            take_in(window, found, grant)
+        except TenureError as error:
+            for question in questions:
+                question.answer(error)
+
+
+def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
+    """Read the count and the end of one window. Returns the counter's value."""
+    found: list[bytes | None] = yield VALUES, list(window.counters)
+    take_in(window, found, grant)
+    if found[0] is not None and not window.is_end_known:
+        asked_at = now_s()
+        left_ms = (yield TTL_MS, [window.counters[0]]) or 0
+        window.learn_end(window.ttl_ms if left_ms < 0 else left_ms, asked_at, now_s())
+    return found[0]
+
+
+def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
+    """Take in the values of a window's counters."""
+    count, now = number_in(found[0]), now_s()
+    if window.slides:
+        window.previous = number_in(found[1])
+    elif count < window.others + window.confirmed:  # it was reset, or it has ended
+        window.is_end_known = False
+    confirm(window, count, 0, [], grant, now)
+
+
+def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
+    """Take in a count that includes `sent` and the questions `counted`, and answer these."""
+    confirmed = window.confirmed + sent
+    window.others = count - confirmed - (cost_of(counted) if counted else 0)
+    window.confirmed, window.grant, window.seen_at = confirmed, grant, now
+    for question in counted:
+        if question.has_passed and window.unconfirmed() >= question.cost:  # so that it is not sent a second time
+            window.confirmed += question.cost
+            continue
+        if (decision := window.take(question.limit, question.cost, MAX_TOTAL, now)) is not None:
+            window.confirmed += question.cost
+        else:
+            window.others += question.cost
+            decision = window.refusal(question.limit, question.cost, now)
+        question.answer(decision)
+
+
+def cost_of(questions: list[Question]) -> int:
+    return sum(question.cost for question in questions)
+
+
+def number_in(value: bytes | None) -> int:
+    """The count that a counter's value stands for."""
+    try:
+        return 0 if value is None else int(value)
+    except ValueError:
+        raise commands.refusal("ERR value is not an integer") from None

@@ -1,0 +1,236 @@
+"""`Credit`: the fraction of every rate limit by which one process may be ahead of the group.
+
+The group lends a quarter in all. A process *claims* its part by holding a lock whose name states the amount. Locks
+expire, work in a full store, are no keys, and are known to members of every release. Two rules keep the sum in bounds:
+
+- A process uses a larger claim only after it has listed all claims, and only as far as the others leave room. Of any
+  set of processes, the one that listed last has seen the claims of all the others.
+- A process gives up a claim only after it has stopped using it, and has sent the counts that it let pass on it.
+
+Each process aims at an equal part. A newcomer first claims nothing, which tells the others to make room.
+Callers only read the grants and call `want`. Everything else runs on the background thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api import problems
+from tenure._api.codec import locks
+from tenure._api.holders import holders_command
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from tenure._api.backend import Backend
+
+__all__ = ["CLAIM", "NO_GRANT", "UNIT_BITS", "Credit", "Grant"]
+
+logger = logging.getLogger("tenure.limits")
+
+CLAIM = b"\0credit:"  # then the process, the holder and the units
+UNIT_BITS = 14  # a unit is a limit divided by 2 to this power
+ALL_UNITS = (1 << UNIT_BITS) // 4
+MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # of one process: a tenth
+TTL_S = 30.0
+USABLE_S = 25.0  # the rest of the TTL is for the last counts, and for clocks that differ
+RENEW_S = 8.0  # and the longest time between two reviews
+REVIEW_S = 1.0  # the shortest
+LISTED_PER_S = 16  # a process lists about this many locks a second, so that many processes do not flood the group
+IDLE_S = 30.0  # without requests, after which the credit is released
+MAX_CLAIMS = 2  # remembered beside the one in use; a long outage adds one for each attempt, and they expire
+NO_CREDIT = "rate limits get no credit, so each request asks the group: %s"
+GRACE_S = 0.05  # for a caller that has read a grant just before it was lowered
+
+
+class Grant:
+    """Credit that the process has had without a break.
+
+    Attributes:
+        units: its size. It never grows.
+        since: when it began.
+        until: when it ends, unless it is renewed.
+        version: a replica of this version has the counts of all that had this credit before.
+    """
+
+    __slots__ = ("since", "units", "until", "version")
+
+    def __init__(self, units: int, since: float, until: float, version: int) -> None:
+        self.units = units
+        self.since = since
+        self.until = until
+        self.version = version
+
+    def share_of(self, limit: int, now: float) -> int:
+        """How far it lets the process be ahead on a key with this limit."""
+        return limit * self.units >> UNIT_BITS if now < self.until else 0
+
+
+NO_GRANT = Grant(0, 0.0, 0.0, 0)
+
+
+class Claim(NamedTuple):
+    name: bytes
+    holder: int
+    units: int
+
+
+class Credit:
+    """The credit of one store in one process.
+
+    Attributes:
+        grants: ordered by age and by size. Each includes the older ones.
+    """
+
+    def __init__(self, backend: Backend, send_counts: Callable[[], Awaitable[bool]]) -> None:
+        """`send_counts` returns whether the group has counted all that has passed so far."""
+        self._backend = backend
+        self._send_counts = send_counts
+        self._prefix = b"%b%b:" % (CLAIM, os.urandom(8).hex().encode())
+        self._claims: list[Claim] = []  # all that the group may have; the last one is in use
+        self._renewed_at = 0.0
+        self._wanted_at = 0.0
+        self._task: asyncio.Task[None] | None = None
+        self._is_closed = False
+        self.grants: tuple[Grant, ...] = (NO_GRANT,)
+
+    # ------------------------------------------------------------------------------------------------------ any thread
+
+    def want(self, now: float) -> None:
+        """Note a request that could use credit. A single one claims none, since its process may end without a word."""
+        last, self._wanted_at = self._wanted_at, now
+        if self._task is None and last and now - last < IDLE_S:
+            background().post(self._start)
+
+    def held_since(self, instant: float) -> Grant:
+        """The largest grant that began before `instant`."""
+        for grant in reversed(self.grants):
+            if grant.since <= instant:
+                return grant
+        return NO_GRANT
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    async def close(self) -> None:
+        """Stop using the credit, send the counts, and release it."""
+        self._is_closed = True
+        if self._task is not None:
+            self._task.cancel()
+        await self._release()
+
+    def _start(self) -> None:
+        if self._task is None and not self._is_closed:
+            self._task = background().spawn(self._keep())
+
+    async def _keep(self) -> None:
+        try:
+            has_failed = False
+            while now_s() - self._wanted_at < IDLE_S:
+                try:
+                    pause_s, has_failed = await self._review(), False
+                except Closed:
+                    return
+                except TenureError as error:
+                    if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # the counts report those
+                        problems.log(logger, logging.WARNING, NO_CREDIT, error)
+                    pause_s, has_failed = REVIEW_S, True
+                await asyncio.sleep(pause_s)
+            await self._release()
+        finally:
+            self._lower(0)
+            self._task = None
+
+    async def _review(self) -> float:
+        """Renew the claim, and move it towards an equal part. Returns the time until the next review."""
+        if self._renewed_at and now_s() - self._renewed_at >= RENEW_S:
+            await self._renew()
+        if not self._renewed_at:
+            await self._claim(0)
+        free, fair, listed = await self._list()
+        claimed = self._claims[-1].units
+        if claimed > fair:
+            self._lower(fair)
+            await asyncio.sleep(GRACE_S)
+            if await self._send_counts():
+                await self._claim(fair)
+        elif min(free, fair) > claimed * 5 // 4:  # workers come and go, and a small gain is not worth two writes
+            await self._claim(min(free, fair))
+            free, fair, listed = await self._list()
+        if (units := min(free, fair, self._claims[-1].units)) > self.grants[-1].units:
+            view = await self._backend.fence_async(None)
+            grant = Grant(units, now_s(), self._renewed_at + USABLE_S, 0 if view is None else view.version)
+            self.grants = (*self.grants, grant)
+        return min(RENEW_S, max(REVIEW_S, listed / LISTED_PER_S))
+
+    async def _list(self) -> tuple[int, int, int]:
+        """Return the units that the others leave free, an equal part, and the length of the list."""
+        try:
+            held = await self._backend.query_async(holders_command(CLAIM, CLAIM[:-1] + b";"), None)
+        except InvalidArgument:  # a member of 3757888 can only list all locks
+            held = await self._backend.query_async([b"TENURE.LOCKS"], None)
+        others: dict[bytes, int] = {}
+        for name, *_ in held:
+            if name.startswith(CLAIM) and not name.startswith(self._prefix):
+                process, units = name[: len(self._prefix)], name.rpartition(b":")[2]
+                if units.isdigit():
+                    others[process] = max(others.get(process, 0), int(units))
+        return ALL_UNITS - sum(others.values()), min(MAX_UNITS, ALL_UNITS // (len(others) + 1)), len(held)
+
+    async def _claim(self, units: int) -> None:
+        """Replace the claim, without a gap."""
+        holder = int.from_bytes(os.urandom(8)) >> 1 | 1
+        claim, asked_at = Claim(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
+        self._claims.insert(0, claim)  # so that it is released even if its answer is lost
+        del self._claims[MAX_CLAIMS:-1]
+        if not await self._send(locks.TAKE, claim):
+            raise Timeout("the claim was withdrawn with its connection")
+        if now_s() >= self._renewed_at + USABLE_S:  # the former claim may have expired first
+            self._lower(0)
+        self._claims.append(self._claims.pop(0))
+        self._extend(asked_at)
+        await self._drop_claims(keep=1)
+
+    async def _renew(self) -> None:
+        asked_at = now_s()
+        if await self._send(locks.KEEP, self._claims[-1]):
+            self._extend(asked_at)
+        else:
+            self._lower(0)
+            self._renewed_at = 0.0
+
+    async def _release(self) -> None:
+        self._lower(0)
+        self._renewed_at = 0.0
+        with contextlib.suppress(TenureError):  # the claim expires
+            if await self._send_counts():
+                await self._drop_claims(keep=0)
+
+    async def _drop_claims(self, keep: int) -> None:
+        while len(self._claims) > keep:
+            await self._send(locks.GIVE_BACK, self._claims[0])
+            del self._claims[0]
+
+    async def _send(self, kind: int, claim: Claim) -> int:
+        request = locks.encode(kind, claim.name, claim.holder, 0 if kind == locks.GIVE_BACK else int(TTL_S * 1000))
+        return locks.decode(await self._backend.send_async(request, None))
+
+    def _extend(self, asked_at: float) -> None:
+        self._renewed_at = asked_at
+        for grant in self.grants[1:]:
+            grant.until = asked_at + USABLE_S
+
+    def _lower(self, units: int) -> None:
+        """Windows refer to their grants, so this reaches all of them at once."""
+        kept = [NO_GRANT]
+        for grant in self.grants[1:]:
+            grant.units = min(grant.units, units) if kept[-1].units < units else 0
+            if grant.units:
+                kept.append(grant)
+        self.grants = tuple(kept)

@@ -1,0 +1,303 @@
+"""`Sender`: the task that adds a process's counts to the group's, and answers the callers that wait for the group.
+
+It works in rounds, and all that arrives during one round shares the next. Callers hand work over by single operations
+on sets and queues. The task exists only while there is work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import heapq
+import itertools
+import logging
+import math
+from typing import TYPE_CHECKING
+
+from tenure._api import problems
+from tenure._api.services import limit_counters as counters
+from tenure._api.services.limit_credit import Credit
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+    from tenure._api.services.limit_counters import Batch, Steps
+    from tenure._api.services.limit_windows import Name, Question, Window
+
+__all__ = ["NO_ANSWER", "Sender"]
+
+logger = logging.getLogger("tenure.limits")
+
+PAUSE_S = 0.05  # between two rounds, unless a caller waits or a share is running out
+LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
+BATCH = 500  # windows in one round
+MAX_CAREFUL = 32  # of these, how many may have requests of their own
+DAMAGED = ("not_an_integer", "wrong_type")  # the reasons of errors that concern one counter
+NO_ANSWER = "limit: the group had to count this request, and did not answer in time"
+
+
+class Sender:
+    """The background work of one `Limiter`.
+
+    Attributes:
+        windows: the current window of each limit.
+        unsent: the windows whose counts will be sent.
+        silent_since: since when the group has owed an answer. It is -inf after a failure, and inf if it owes none.
+    """
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self.credit = Credit(backend, self._send_everything)
+        self.windows: dict[Name, Window] = {}
+        self.unsent: set[Window] = set()
+        self.silent_since = math.inf
+        self.is_closed = False
+        self._pressing: set[Window] = set()  # for the next round
+        self._questions: collections.deque[Question] = collections.deque()
+        self._begun: collections.deque[Window] = collections.deque()
+        self._is_resting = True
+        # Only the background thread uses these:
+        self._ends: list[tuple[float, int, Window]] = []  # a heap
+        self._flushes: list[asyncio.Future[bool]] = []
+        self._wakeup: asyncio.Event | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._has_warned = False
+
+    # ------------------------------------------------------------------------------------------------------ any thread
+
+    def begin(self, window: Window, ended: Window | None) -> Window:
+        """Make `window` the current one of its limit, unless another caller was faster. Returns the current one."""
+        self._begun.append(window)
+        if ended is not None:
+            self.forget(ended)
+        return self.windows.setdefault(window.name, window)
+
+    def forget(self, window: Window) -> None:
+        """Remove a window, but not its successor."""
+        if self.windows.get(window.name) is window:
+            removed = self.windows.pop(window.name, window)
+            if removed is not window:
+                self.windows.setdefault(window.name, removed)
+
+    def queue(self, window: Window, *, is_pressing: bool) -> None:
+        """Have the counts of a window sent."""
+        if self._is_resting:  # also beforehand, in case the caller is interrupted below
+            background().post(self._start)
+        self.unsent.add(window)
+        if is_pressing:
+            self._pressing.add(window)
+        if self._is_resting:
+            background().post(self._start)
+
+    def hurry(self, window: Window) -> None:
+        """Have them sent at once."""
+        self._pressing.add(window)
+        background().post(self._wake)
+
+    def ask(self, question: Question) -> None:
+        """Have a question answered."""
+        self._questions.append(question)
+        background().post(self._wake)
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    async def close(self) -> None:
+        """Send the last counts and release the credit. If this is cancelled, nothing more is sent."""
+        try:
+            await self.credit.close()
+        finally:
+            self._give_up()
+            if self._task is not None:
+                self._task.cancel()
+
+    def _start(self) -> None:
+        if self._task is None:
+            self._is_resting = False
+            self._wakeup = asyncio.Event()
+            self._task = background().spawn(self._run(self._wakeup))
+
+    def _wake(self) -> None:
+        self._start()
+        if self._wakeup is not None:
+            self._wakeup.set()
+
+    async def _send_everything(self) -> bool:
+        flushed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._flushes.append(flushed)
+        self._wake()
+        return await flushed
+
+    def _has_work(self) -> bool:
+        return bool(self.unsent or self._pressing or self._questions or self._flushes)
+
+    async def _run(self, wakeup: asyncio.Event) -> None:
+        all_at = now_s() + LONG_PAUSE_S
+        try:
+            while True:
+                wakeup.clear()
+                if self._flushes:
+                    await self._flush()
+                if now_s() >= all_at:
+                    self._pressing.update(self.unsent)
+                    all_at = now_s() + LONG_PAUSE_S
+                batch = self._next_batch()
+                has_more_to_forget = self._forget_some()
+                if batch and not await self._round(batch):
+                    await asyncio.sleep(PAUSE_S)
+                elif has_more_to_forget or len(batch) >= BATCH or self._questions:
+                    await asyncio.sleep(0)
+                else:
+                    timer = asyncio.get_running_loop().call_later(PAUSE_S, wakeup.set)
+                    await wakeup.wait()
+                    timer.cancel()
+                self._is_resting = True  # first, so that a caller either sees this or is seen
+                if not has_more_to_forget and not self._has_work():
+                    return
+                self._is_resting = False
+        finally:
+            self._task, self._is_resting, self.silent_since = None, True, math.inf
+            if self.is_closed:
+                self._give_up()
+
+    async def _flush(self) -> None:
+        flushes, self._flushes = self._flushes, []
+        is_sent, windows = True, iter(self.unsent.copy())
+        while is_sent and (some := list(itertools.islice(windows, BATCH))):
+            is_sent = await self._round({window: [] for window in some})
+        for flushed in flushes:
+            if not flushed.done():
+                flushed.set_result(is_sent)
+
+    def _next_batch(self) -> Batch:
+        batch: Batch = {}
+        careful: set[Window] = set()
+        now = now_s()
+        while self._questions and len(batch) < BATCH // 2 and len(careful) < MAX_CAREFUL:
+            question = self._questions.popleft()
+            if self.is_closed:
+                question.answer(Closed("the store is closed"))
+            elif question.is_open:
+                batch.setdefault(question.window, []).append(question)
+                if counters.needs_care(question, now):
+                    careful.add(question.window)
+        while self._pressing and len(batch) < BATCH:
+            batch.setdefault(self._pressing.pop(), [])
+        return batch
+
+    async def _round(self, batch: Batch) -> bool:
+        """Returns whether the group has answered all requests."""
+        self.unsent.difference_update(batch)  # before the counts are read, so that a later request queues its window
+        if not (jobs := self._plan(batch)):
+            return True
+        self.silent_since = min(self.silent_since, now_s())
+        try:
+            if len(jobs) == 1:
+                is_answered = await self._perform(*jobs[0])
+            else:
+                is_answered = all(await asyncio.gather(*itertools.starmap(self._perform, jobs)))
+        finally:
+            self._questions.extendleft([one for asked in batch.values() for one in reversed(asked) if one.is_open])
+        self.silent_since = math.inf if is_answered else -math.inf
+        if is_answered and self._has_warned:
+            self._has_warned = False
+            problems.log(logger, logging.INFO, "rate limits are counted in the group again")
+        return is_answered
+
+    def _plan(self, batch: Batch) -> list[tuple[Batch, Steps[None]]]:
+        """Choose the cheapest procedure for each window."""
+        now, grant = now_s(), self.credit.grants[-1]
+        together: Batch = {}
+        looks: Batch = {}
+        jobs = []
+        for window, questions in batch.items():
+            if window.end <= now and (window.seen_at or window.slides or not questions):
+                for question in questions:
+                    question.answer(None)
+                if window.slides and window.unconfirmed():  # a fixed window's would count against the next one
+                    together[window] = []
+            elif not questions:
+                if window.unconfirmed():
+                    together[window] = questions
+            elif any(counters.needs_care(question, now) for question in questions):
+                jobs.append(({window: questions}, counters.count_carefully(window, questions, grant)))
+            elif not window.unconfirmed() and all(question.may_look for question in questions):
+                looks[window] = questions
+            elif window.unconfirmed() or counters.fitting(window, questions, now):
+                together[window] = questions
+            elif window.is_end_known:
+                looks[window] = questions
+            else:
+                jobs.append(({window: questions}, counters.count_carefully(window, questions, grant)))
+        if together:
+            jobs.append((together, counters.count_together(together, grant)))
+        if looks:
+            jobs.append((looks, counters.look(looks, grant)))
+        return jobs
+
+    async def _perform(self, batch: Batch, steps: Steps[None]) -> bool:
+        try:
+            await counters.perform_async(self._backend, steps, None)
+        except Exception as error:  # noqa: BLE001 - it goes to the callers
+            return self._fail(batch, error)
+        now = now_s()
+        for window, questions in batch.items():
+            for question in questions:
+                if not question.cost or question.may_look:
+                    question.answer(None)
+                elif question.is_open and window.is_end_known and window.used(now) + question.cost > question.limit:
+                    question.answer(window.refusal(question.limit, question.cost, now))
+        return True
+
+    def _fail(self, batch: Batch, error: Exception) -> bool:
+        """Keep the counts for the next write. After an unknown outcome, that errs on the side of refusing.
+
+        Returns whether the group works, and only these counters are damaged.
+        """
+        questions = [question for asked in batch.values() for question in asked]
+        if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:
+            for question in questions:
+                question.answer(error)
+            return True
+        if not self.is_closed and not isinstance(error, Closed):
+            self._report(f"rate limits cannot be counted in the group: {error}")
+        self.silent_since = -math.inf
+        if isinstance(error, Timeout | OutcomeUnknown):  # a caller without a deadline waits as long as one write does
+            questions = [one for one in (*questions, *self._questions.copy()) if not one.has_deadline]
+            error = Timeout(f"{NO_ANSWER}: {error}")
+        for question in questions:
+            question.answer(error)
+        self.unsent.update([window for window in batch if window.unconfirmed()])
+        self._pressing.update(batch)
+        if isinstance(error, Closed):
+            self._give_up()
+        return False
+
+    def _report(self, message: str) -> None:
+        problems.report(self._backend, "limits_uncounted", b"", message, lasting=False)
+        if not self._has_warned:
+            self._has_warned = True
+            problems.log(logger, logging.WARNING, "%s", message)
+
+    def _give_up(self) -> None:
+        self.unsent.clear()
+        self._pressing.clear()
+        while self._questions:
+            self._questions.popleft().answer(Closed("the store is closed"))
+
+    def _forget_some(self) -> bool:
+        """Drop ended windows, without a pause for all of them. Returns whether there may be more."""
+        for _ in range(min(len(self._begun), 2 * BATCH)):
+            window = self._begun.popleft()
+            heapq.heappush(self._ends, (window.end, id(window), window))
+        now = now_s()
+        for _ in range(2 * BATCH):
+            if not self._ends or self._ends[0][0] > now:
+                return len(self._begun) > BATCH
+            window = heapq.heappop(self._ends)[2]
+            if window.end > now:
+                heapq.heappush(self._ends, (window.end, id(window), window))
+            else:
+                self.forget(window)
+        return True

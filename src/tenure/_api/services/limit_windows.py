@@ -1,0 +1,202 @@
+"""`Window`: what one process knows of one rate limit until its window ends. `Question`: a request that waits for more.
+
+Callers change only `seen_at`, and `passed` by one atomic step. The background thread changes everything else. It writes
+`others` before `confirmed` and `grant`, and callers read them in the opposite order. So a caller that gets new credit
+also sees the count that came with it, and no lock is needed.
+
+A fixed window is the TTL of its counter, so no wall clock is involved. A sliding window has a counter for each `per` of
+Unix time, and adds the part of the previous counter that the last `per` seconds still cover.
+"""
+
+from __future__ import annotations
+
+import functools
+import time
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+from tenure._api import commands
+from tenure._api.codec import Tally
+from tenure._api.services.limit_credit import NO_GRANT
+from tenure._compat.pickles import pickled_as_part_of
+from tenure._process.waiting import Bell
+from tenure.config import as_seconds
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from tenure.config import Duration
+
+__all__ = ["Decision", "Name", "Question", "Window", "check_amounts", "counter_of", "name_of"]
+
+MAX_KEY_BYTES = 1000  # keys come from clients, and one huge key must not fail the write of a whole batch
+MAX_COST = 2**50  # so that no batch overflows a counter
+MAX_TOTAL = 2**62
+ROUNDING_S = 0.001  # the group rounds its time down to this
+
+Name: TypeAlias = "tuple[bytes, float, bool]"  # the key, the length of the window, and whether it slides
+
+
+@pickled_as_part_of("tenure.coordinator")
+class Decision(NamedTuple):
+    """The answer of `store.limit`. It is true if the request may pass.
+
+    Attributes:
+        allowed: whether the request may pass.
+        remaining: how much of the limit is left in this window, as far as this process knows.
+        retry_after: seconds until a refused request may pass. After one that has passed: 0 while some remain, and
+            otherwise the seconds until the next one may pass.
+    """
+
+    allowed: bool
+    remaining: int
+    retry_after: float
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+
+new_tuple = tuple.__new__  # saves the Python frame of `Decision(...)`
+
+
+def check_amounts(limit: object, cost: object) -> None:
+    """Refuse a limit or a cost that is not a number of requests."""
+    if isinstance(limit, bool) or not isinstance(limit, int) or limit < 0:
+        raise InvalidArgument(f"limit: expected a whole number, 0 or more, not {limit!r}", field="limit")
+    if isinstance(cost, bool) or not isinstance(cost, int) or not 0 < cost <= MAX_COST:
+        remedy = ": `peek_limit` looks without counting" if cost == 0 else ""
+        raise InvalidArgument(f"cost: expected a whole number from 1 to 2**50, not {cost!r}{remedy}", field="cost")
+
+
+def name_of(key: commands.Key, per: Duration, sliding: bool) -> Name:
+    """Return the name of a limit. All spellings of a key and of a length give the same name."""
+    if type(per) is not int and type(per) is not float:
+        per = as_seconds("per", per)
+    return key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per, bool(sliding)
+
+
+@functools.lru_cache(64)
+def window_ms(per: float) -> int:
+    """A checked `per` in milliseconds. A program has few of them, and each new key needs one."""
+    return commands.duration_ms("per", per)
+
+
+def counter_of(key: bytes, per: float) -> tuple[bytes, int]:
+    """The key of a fixed window's counter, and the length of the window in milliseconds."""
+    if len(key) > MAX_KEY_BYTES:
+        raise InvalidArgument(f"key: the key of a limit has at most {MAX_KEY_BYTES} bytes", field="key")
+    per_ms = window_ms(per)
+    return b"tenure:limit:%d:%b" % (per_ms, key), per_ms
+
+
+class Window:
+    """One window of one limit.
+
+    Attributes:
+        counters: the key of its counter, and for a sliding window also that of the previous one.
+        ttl_ms: the TTL of a new counter.
+        passed: the cost of all requests that this process has let pass.
+        confirmed: the part of `passed` that the group has counted.
+        others: the rest of the group's count.
+        previous: the count of the previous window, if this one slides.
+        seen_at: when the group last showed its count; 0: never.
+        end: when it ends. Unless `is_end_known`, that is a guess, and no request is refused from memory.
+        grant: the credit that the process had before it learned the count.
+    """
+
+    __slots__ = (
+        "confirmed", "counters", "end", "grant", "is_end_known", "name", "others", "passed", "previous", "seen_at",
+        "slides", "ttl_ms",
+    )  # fmt: skip
+
+    def __init__(self, name: Name, now: float) -> None:
+        key, per, self.slides = self.name = name
+        counter, per_ms = counter_of(key, per)
+        if self.slides:
+            index, gone_ms = divmod(time.time_ns() // 1_000_000, per_ms)
+            self.counters = tuple(b"tenure:limit:%d/%d:%b" % (per_ms, one, key) for one in (index, index - 1))
+            self.ttl_ms, self.end = 2 * per_ms - gone_ms, now + (per_ms - gone_ms) / 1000
+        else:
+            self.counters = (counter,)
+            self.ttl_ms, self.end = per_ms, now + per
+        self.is_end_known = self.slides
+        self.passed = Tally()
+        self.confirmed = self.others = self.previous = 0
+        self.seen_at = 0.0
+        self.grant = NO_GRANT
+
+    def carried(self, now: float) -> int:
+        """The part of the previous window's count that still weighs on this one."""
+        return int(self.previous * min(1.0, max(0.0, self.end - now) / self.name[1]) + 0.5)
+
+    def used(self, now: float) -> int:
+        """How much of a limit is used, as far as this process knows."""
+        return self.others + self.passed.total + (self.previous and self.carried(now))
+
+    def unconfirmed(self) -> int:
+        """How far this process is ahead of the group."""
+        return self.passed.total - self.confirmed
+
+    def take(self, limit: int, cost: int, ceiling: int, now: float) -> Decision | None:
+        """Let a request pass if the limit allows it and `passed` stays within `ceiling`."""
+        available = limit - self.others - (self.previous and self.carried(now))
+        if available <= 0 or not (total := self.passed.add(cost, min(available, ceiling, MAX_TOTAL))):
+            return None
+        remaining = available - total
+        return new_tuple(Decision, (True, remaining, 0.0 if remaining else self.wait_s(limit, 1, now)))
+
+    def refusal(self, limit: int, cost: int, now: float) -> Decision:
+        """The answer to a request that does not fit."""
+        return new_tuple(Decision, (False, max(0, limit - self.used(now)), self.wait_s(limit, cost, now)))
+
+    def wait_s(self, limit: int, cost: int, now: float) -> float:
+        """The time until a request fits that does not fit now."""
+        left_s, per = max(0.0, self.end - now), self.name[1]
+        if not self.slides or cost > limit:
+            return left_s
+        count = self.others + self.passed.total
+        if count + cost > limit:  # this window's count must fade, too
+            return left_s + per * (1 - (limit - cost + 0.5) / count) + 2 * ROUNDING_S
+        return max(0.0, left_s - per * (limit - cost - count + 0.5) / (self.previous or 1)) + ROUNDING_S
+
+    def learn_end(self, left_ms: int, asked_at: float, now: float) -> None:
+        """Take in the TTL of the counter. A known end is not put off, since refused callers were told of it."""
+        if not self.slides:
+            end = now + left_ms / 1000 + ROUNDING_S
+            is_same_window = self.is_end_known and asked_at + left_ms / 1000 <= self.end + ROUNDING_S
+            self.end = min(self.end, end) if is_same_window else end
+            self.is_end_known = True
+
+
+class Question:
+    """A request that waits for the group. With the cost 0, it only waits until the window's counts are sent.
+
+    Attributes:
+        may_look: whether the caller has credit for it, and only lacks the count.
+        has_deadline: whether the caller goes on waiting after a write has timed out.
+        is_open: whether the caller still waits.
+        has_passed: whether the caller has let the request pass ahead of the group instead.
+        outcome: the answer. None means that the caller should decide again.
+    """
+
+    def __init__(
+        self, window: Window, limit: int, cost: int, *, may_look: bool = False, has_deadline: bool = False
+    ) -> None:
+        self.window = window
+        self.limit = limit
+        self.cost = cost
+        self.may_look = may_look
+        self.has_deadline = has_deadline
+        self.is_open = True
+        self.has_passed = False
+        self.outcome: Decision | Exception | None = None
+        self.bell = Bell()
+
+    def answer(self, outcome: Decision | Exception | None) -> None:
+        """End the caller's wait, unless it has ended."""
+        if self.is_open:
+            self.outcome = outcome
+            self.is_open = False
+            self.bell.ring()
+
+    def is_answered(self) -> bool:
+        """The condition that the caller waits for."""
+        return not self.is_open

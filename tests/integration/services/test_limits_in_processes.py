@@ -1,0 +1,155 @@
+"""The promises of rate limits with real workers: in bursts, under steady traffic, recycled, and interrupted."""
+
+import json
+
+import pytest
+from tests.slowness import fast_enough
+
+from .programs import run_program
+
+WORKERS = """
+        import json, multiprocessing
+        context = multiprocessing.get_context("fork")
+
+        def in_workers(count, work, rounds=1):
+            '''The results of `work(barrier)` in `count` processes. In each round, new processes replace them.'''
+            def worker():
+                results.put(work(barrier))
+
+            def recycle():
+                for _ in range(rounds):
+                    (process := context.Process(target=worker)).start()
+                    process.join()
+
+            results, barrier = context.SimpleQueue(), context.Barrier(count)
+            places = [context.Process(target=recycle) for _ in range(count)]
+            for place in places:
+                place.start()
+            found = [results.get() for _ in range(count * rounds)]
+            for place in places:
+                place.join()
+            return found
+
+        def get_credit():
+            while not (store.limit("warm", 10**9, per=60) and store._limiter._credit.grants[-1].units):
+                time.sleep(0.01)
+"""
+
+
+def printed_by(addresses, body):
+    return json.loads(run_program(addresses, WORKERS + body))
+
+
+def test_five_an_hour_with_eight_workers(addresses):
+    body = """
+        def work(barrier):
+            barrier.wait()
+            return sum(store.limit("login", 5, per=3600).allowed for _ in range(4))
+
+        print(sum(in_workers(8, work)))
+    """
+    assert printed_by(addresses, body) == 5
+
+
+@pytest.mark.parametrize("has_credit", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_burst_in_twelve_workers(addresses, has_credit):
+    body = f"""
+        def work(barrier):
+            if {has_credit}:
+                get_credit()
+            barrier.wait()
+            return sum(store.limit("k", 1000, per=3600).allowed for _ in range(400))
+
+        print(sum(in_workers(12, work)))
+    """
+    assert 1000 <= printed_by(addresses, body) <= 1250
+
+
+@pytest.mark.long
+def test_recycled_workers_get_no_new_share_of_a_full_window(addresses):
+    body = """
+        def work(barrier):
+            get_credit()
+            return sum(store.limit("k", 1000, per=3600).allowed for _ in range(100))
+
+        print(sum(in_workers(12, work, rounds=4)))
+    """
+    assert 1000 <= printed_by(addresses, body) <= 1250
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sliding", [False, True])
+def test_under_steady_traffic_nine_tenths_pass(addresses, sliding):
+    """Twelve workers offer up to 360 requests a second, both to a limit of 100 and to a limit of 500."""
+    body = f"""
+        def work(barrier):
+            get_credit()
+            barrier.wait()
+            began, passed = time.monotonic(), [0, 0, 0]
+            while time.monotonic() - began < 6:
+                time.sleep(1 / 30)
+                passed[0] += 1
+                passed[1] += store.limit("over", 100, per=1, sliding={sliding}).allowed
+                passed[2] += store.limit("under", 500, per=1, sliding={sliding}).allowed
+            return passed
+
+        print(json.dumps([sum(one) for one in zip(*in_workers(12, work))]))
+    """
+    offered, over, under = printed_by(addresses, body)
+    assert under >= 0.9 * offered
+    assert over <= 8 * 125  # the last requests may fall into an eighth window
+    fast_enough(over >= 6 * 90, f"of {offered} requests, only {over} passed")
+
+
+def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, addresses):
+    body = """
+        get_credit()
+        print(sum(store.limit("k", 10**6, per=3600).allowed for _ in range(77)))
+    """
+    assert printed_by(addresses, body) == 77
+    assert cluster.leader["tenure:limit:3600000:k"] == b"77"
+    assert cluster.leader._backend.query([b"TENURE.LOCKS"], None) == []
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])
+@pytest.mark.parametrize("handler", ["raise KeyboardInterrupt", "passed.append(call().allowed)"])
+def test_a_signal_handler_at_every_place(addresses, handler, limit, cost):
+    """The call is the first of its key, a later one, or a refused one."""
+    body = f"""
+        import itertools, sys, threading
+
+        def with_handler_at(place, call, passed):
+            places = itertools.count()
+
+            def profile(frame, event, argument):
+                if event in ("call", "c_return") and next(places) == place:
+                    {handler}
+
+            try:
+                sys.setprofile(profile)
+                decision = call()
+                sys.setprofile(None)
+                passed.append(decision.allowed)
+            except KeyboardInterrupt:
+                sys.setprofile(None)
+            return next(places) > place
+
+        get_credit()
+        def call(cost={cost}):
+            return store.limit(f"{{stage}} {{place}}", {limit}, per=3600, cost=cost, timeout=20)
+
+        for stage, before in enumerate((0, 1, {limit})):
+            for place in itertools.count():
+                assert not before or call(before)
+                was_reached = with_handler_at(place, call, passed := [])
+                if (left := {limit} - before - {cost} * sum(passed)) > {cost}:  # an interrupted request may count
+                    (other := threading.Thread(target=lambda: passed.append(call(left - {cost})))).start()
+                    other.join()
+                    assert passed[-1], (stage, place)
+                assert left >= 0 and not call({cost} + 1), (stage, place)
+                if not was_reached:
+                    break
+        print(0)
+    """
+    printed_by(addresses, body)
