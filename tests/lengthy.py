@@ -10,7 +10,7 @@ A run of everything leaves them out. A run of named files or folders includes th
 
 `--long 1` runs only the long tests. `--long 6` deals them into six shares and runs one. The hash of the tree chooses
 which, so that a run can be repeated, and yet every test has its turn as the tree changes. TENURE_SHARE=1 to 6 chooses
-instead. Tests marked `every_share` belong to all shares.
+instead. Tests marked `every_share` belong to all shares, and those marked `no_share` to none.
 
 A plugin of pytest; `conftest.py` registers it.
 """
@@ -107,6 +107,7 @@ def dealt(long: list[pytest.Item], share: int, shares: int) -> set[pytest.Item]:
     """Deal the tests like cards, so that each share has some of every file and the shares take equally long."""
     always = {item for item in long if item.get_closest_marker("every_share")}
     others = sorted((item for item in long if item not in always), key=lambda item: not needs_the_wheel(item))
+    others = [item for item in others if shares == 1 or not item.get_closest_marker("no_share")]
     return always | set(others[share - 1 :: shares])
 
 

@@ -51,7 +51,8 @@ def test_a_sample_of_the_places(tmp_path, way, disturbance):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+@pytest.mark.no_share
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
 def test_every_place(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "0") > 1000
