@@ -16,7 +16,7 @@ from tests.integration.redis.wire import Wire, encode
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-WRITES = (b"TENURE.CALL", b"TENURE.TAKE")
+WRITES = (b"TENURE.CALL", b"TENURE.TAKE", b"TENURE.QUEUE")
 
 
 def next_command(stream: BinaryIO) -> list[bytes]:
@@ -60,6 +60,8 @@ class Relay:
 
     def deliver(self, command: list[bytes]) -> object:
         """Give the member a command that was kept back, and return its reply."""
+        if command[0] == b"TENURE.QUEUE":  # the leader gets the same
+            command = [b"TENURE.TAKE", command[2]]
         with Wire(self.member_port) as wire:
             return wire.call(*command)
 

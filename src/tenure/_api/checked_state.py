@@ -37,11 +37,13 @@ class CheckedState:
         return self._version or int(self._ask(b"", None, b"+", 0)[0])
 
     def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
-        footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
-        arguments = [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
-        reply: list[Any] = self._backend.query(arguments, self._timeout_s)
+        reply: list[Any] = self._backend.query(self._command(first, end, order, most), self._timeout_s)
         self._version = reply[-3 if most else 0]
         return reply
+
+    def _command(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[bytes]:
+        footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
+        return [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """See `PinnedState`."""
@@ -61,7 +63,21 @@ class CheckedState:
         """See `PinnedState`."""
         if end == b"":
             return [], None
-        *found, _, passed, more = self._ask(first, end, b"-" if backwards else b"+", most)
+        return self._page_of(self._ask(first, end, b"-" if backwards else b"+", most), first, end, backwards)
+
+    async def page_async(
+        self, first: bytes, end: bytes | None, backwards: bool, most: int, timeout_s: float | None
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        """See `page`."""
+        if end == b"":
+            return [], None
+        reply = await self._backend.query_async(self._command(first, end, b"-" if backwards else b"+", most), timeout_s)
+        return self._page_of(reply, first, end, backwards)
+
+    def _page_of(
+        self, reply: list[Any], first: bytes, end: bytes | None, backwards: bool
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        *found, self._version, passed, more = reply
         if more is not None and backwards:
             more += b"\0"
         seen = (first if more is None else more, end) if backwards else (first, end if more is None else more)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import math
 import secrets
-import threading
 from typing import TYPE_CHECKING, TypeVar
 
 from tenure._api.codec import deduplication
 from tenure._process.clock import now_s
+from tenure._process.greenlets import unpatched
 from tenure.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Session:
 
     def __init__(self) -> None:
         self._id = secrets.randbits(64)
-        self._lock = threading.RLock()
+        self._lock = unpatched("_thread", "RLock")()  # gevent's would need a hub on the background thread
         self._last = 0
         self._oldest = 1  # no earlier number is open
         self._open: dict[int, float] = {}  # until when each request may arrive at a member

@@ -1,167 +1,160 @@
-"""`Connection`: one socket to a member, in the protocol of Redis."""
+"""`Connection`: one blocking socket to a member, in the protocol of Redis."""
 
 from __future__ import annotations
 
-import codecs
 import math
 import socket
+import ssl
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.codec import ReplyError
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.signals import is_from_signal_handler
+from tenure._remote.member import DIAL_S, QUIET_S, STEP_S
+from tenure._remote.protocol import NO_MEMBER_THERE, Replies, encode, greeting
+from tenure._remote.sockets import resolve, set_options
 
 if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
+
+    from tenure._remote.member import Member
 
 __all__ = ["Connection"]
 
-DIAL_S = 2.0
-GREET_S = 5.0  # after this, a member that accepts connections but never answers is skipped
-# How often a wait wakes up. Socket timeouts ignore a suspend, and a signal need not interrupt the system call.
-POLL_S = 1.0
-# A dead machine sends nothing, and a lock wait may have no timeout. Keepalives notice it within 30 s.
-KEEPALIVE = [
-    (getattr(socket, name), value)
-    for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
-    if hasattr(socket, name)
-]
-MAX_LINE = 1 << 16
-SENT_AT_ONCE = 1 << 13  # bytes that the kernel accepts without blocking
+T = TypeVar("T")
 
-# `socket` would import this codec during the first call. A child that is forked meanwhile inherits the import's lock
-# without the thread that holds it, and hangs.
-codecs.lookup("idna")
+READ_BYTES = 1 << 16
+WRITE_BYTES = 1 << 16  # TLS reports no progress within one write
+FRESH_S = 0.02  # a connection that was used this recently is not checked
 
 
 class Connection:
-    """One socket, in the protocol of Redis. One thread at a time, except for `end`."""
+    """One thread at a time. With `member`, a call also ends when that member is found silent."""
 
     def __init__(
-        self, address: tuple[str, int], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
+        self,
+        address: tuple[str, int],
+        password: str | None,
+        tls: ssl.SSLContext | None,
+        timeout_s: float,
+        member: Member | None = None,
+        quiet_s: float = QUIET_S,
     ) -> None:
-        self.address = address
-        self._room = memoryview(bytearray(MAX_LINE))
-        self._received = b""
-        self._at = 0  # everything before it was read
-        self._deadline = math.inf
+        self.member = member
+        self._replies = Replies()
+        self._deadline = now_s() + timeout_s
+        self._quiet_s = quiet_s
+        self._step_s = -1.0  # the socket's timeout
+        self._request_bytes = 0
         self._process = this_process()
-        self._socket = socket.create_connection(address, min(timeout_s, DIAL_S))
+        self._socket = self._dial(address, DIAL_S if member is None else member.dial_limit_s(quiet_s))
         try:
-            self._process.close_in_children(self._socket)
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for option, value in KEEPALIVE:
-                self._socket.setsockopt(socket.IPPROTO_TCP, option, value)
             if tls is not None:
-                self._socket = tls.wrap_socket(self._socket, server_hostname=address[0], do_handshake_on_connect=False)
-                self._process.close_in_children(self._socket)
-                self._socket.do_handshake()
-            greeting = [b"HELLO", b"3"] + ([] if password is None else [b"AUTH", b"default", password.encode()])
-            self._greet(greeting, min(timeout_s, GREET_S))
+                secure = tls.wrap_socket(self._socket, server_hostname=address[0], do_handshake_on_connect=False)
+                self._socket = secure
+                self._process.close_in_children(secure)
+                self._heard_at = now_s()
+                self._patiently(secure.do_handshake, False)
+            self._greet(password)
         except BaseException:
             self.close()
             raise
 
-    def _greet(self, greeting: Sequence[bytes], timeout_s: float) -> None:
+    def _dial(self, address: tuple[str, int], limit_s: float) -> socket.socket:
+        *others, last = resolve(address, min(limit_s, self._left_s()))
+        for family, target in others:
+            try:
+                return self._reach(family, target, min(limit_s, self._left_s() / 2))
+            except OSError as error:
+                if is_from_signal_handler(error):
+                    raise
+        return self._reach(*last, min(limit_s, self._left_s()))
+
+    def _reach(self, family: int, target: Any, limit_s: float) -> socket.socket:
+        made = socket.socket(family)
         try:
-            self.ask(greeting, timeout_s)
+            self._process.close_in_children(made)
+            set_options(made)
+            made.settimeout(limit_s)
+            made.connect(target)
+        except BaseException:
+            made.close()
+            raise
+        return made
+
+    def _greet(self, password: str | None) -> None:
+        try:
+            self.ask(greeting(password), self._left_s(), self._quiet_s)
         except (ConnectionError, ValueError) as error:  # ValueError: a reply in another protocol
             if is_from_signal_handler(error):
                 raise
-            raise ConnectionError(
-                "the server closed the connection or spoke another protocol: check that the member runs, that this is "
-                "its `redis` address, and whether it needs TLS"
-            ) from error
+            raise ConnectionError(NO_MEMBER_THERE) from error
 
-    def ask(self, arguments: Sequence[bytes], timeout_s: float | None) -> Any:
+    def _left_s(self) -> float:
+        if (left_s := self._deadline - now_s()) <= 0:
+            raise TimeoutError("timed out")
+        return left_s
+
+    def ask(self, arguments: Sequence[bytes], timeout_s: float | None, quiet_s: float = QUIET_S) -> Any:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
         if not self._process.here[0]:  # a signal handler has forked during the call
             raise ConnectionError("the connection belongs to the parent process")
-        request = b"*%d\r\n" % len(arguments) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in arguments)
-        self._deadline = math.inf if timeout_s is None else now_s() + timeout_s
-        if len(request) > SENT_AT_ONCE:
-            self._socket.settimeout(timeout_s)
-            self._socket.sendall(request)
-            request = b""
-        self._socket.settimeout(POLL_S if timeout_s is None else min(timeout_s, POLL_S))
-        if request:
-            self._socket.sendall(request)
-        return self._reply()
+        request = encode(arguments)
+        self._heard_at = now = now_s()
+        self._deadline = math.inf if timeout_s is None else now + timeout_s
+        self._quiet_s = quiet_s
+        self._request_bytes = size = len(request)
+        sent = self._patiently(self._socket.send, request) if size <= WRITE_BYTES else 0
+        while sent < size:
+            sent += self._patiently(self._socket.send, request[sent : sent + WRITE_BYTES])
+        while data := self._patiently(self._socket.recv, READ_BYTES):
+            if replies := self._replies.feed(data):
+                if type(replies[0]) is ReplyError:
+                    raise replies.pop(0)
+                return replies[0]
+        raise ConnectionError("the connection has ended")
 
-    def _reply(self) -> Any:
-        line = self._line()
-        kind, text = line[:1], line[1:]
-        if kind == b"-":
-            raise ReplyError(text.decode("utf-8", "replace"))
-        if kind == b"+":
-            return text
-        if kind == b"_":
-            return None
-        number = int(text)
-        if kind == b":":
-            return number
-        if kind == b"$":
-            return None if number < 0 else self._bytes(number)
-        if kind == b"=":  # text, after its format: "txt:"
-            return self._bytes(number)[4:]
-        if kind == b"*":
-            return [self._reply() for _ in range(number)]
-        if kind == b"%":
-            return [(self._reply(), self._reply()) for _ in range(number)]
-        raise ConnectionError("the member's reply is malformed")
-
-    def _line(self) -> bytes:
-        while (end := self._received.find(b"\r\n", self._at)) < 0:
-            if len(self._received) - self._at > MAX_LINE:
-                raise ConnectionError("the member's reply is malformed")
-            size = self._receive_into(self._room)
-            self._received = self._received[self._at :] + self._room[:size]
-            self._at = 0
-        line = self._received[self._at : end]
-        self._at = end + 2
-        return line
-
-    def _bytes(self, size: int) -> bytes:
-        begin, end = self._at, self._at + size
-        self._at = end + 2
-        if self._at <= len(self._received):
-            return self._received[begin:end]
-        value = bytearray(size + 2)
-        filled = len(self._received) - begin
-        value[:filled] = self._received[begin:]
-        with memoryview(value) as room:
-            while filled < len(value):
-                filled += self._receive_into(room[filled:])
-            self._received = b""
-            self._at = 0
-            return bytes(room[:size])
-
-    def _receive_into(self, room: memoryview) -> int:
-        while True:
+    def _patiently(self, call: Callable[[Any], T], argument: object) -> T:
+        """Repeat a call of the socket until it makes progress."""
+        left_s = self._deadline - self._heard_at
+        while left_s > 0:
+            if (step_s := min(left_s, STEP_S, self._quiet_s / 2)) != self._step_s:
+                self._socket.settimeout(step_s)
+                self._step_s = step_s
             try:
-                size = self._socket.recv_into(room)
+                result = call(argument)
             except TimeoutError as error:
-                left = self._deadline - now_s()
-                if left <= 0 or is_from_signal_handler(error):
+                if error.errno or is_from_signal_handler(error):  # with a number, the kernel has given up
                     raise
-                self._socket.settimeout(min(left, POLL_S))
-                continue
-            if size == 0:
-                raise ConnectionError("the connection has ended")
-            return size
+            else:
+                self._heard_at = now_s()
+                return result
+            if self.member is not None:
+                self.member.check_silence(self._heard_at, self._quiet_s, self._request_bytes)
+            left_s = self._deadline - now_s()
+        raise TimeoutError("timed out")
 
-    def end(self) -> None:
-        """Shut the socket down, so that the member stops waiting. Any thread; a waiting one gets an OSError."""
-        if not self._process.here[0]:  # it would end the parent's connection
-            return
-        with suppress(OSError):
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # also for TLS, which another thread may be using
+    def is_usable(self) -> bool:
+        """Whether an idle connection is still open. A write that is sent on a dead one has an unknown outcome."""
+        if now_s() - self._heard_at < FRESH_S:
+            return True
+        if self.member is not None and self.member.left_at > self._heard_at:
+            return False
+        self._step_s = 0.0
+        try:
+            self._socket.settimeout(0.0)
+            self._socket.recv(1)
+        except OSError as error:
+            if is_from_signal_handler(error):
+                raise
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
 
     def close(self) -> None:
         """Close the connection, also for forked children that have copies of the socket."""
-        self.end()
+        if self._process.here[0]:  # else it would end the parent's connection
+            with suppress(OSError):
+                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
         self._socket.close()

@@ -2,24 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
+import ssl
 from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from itertools import islice
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from tenure._api.keyvalue import AsyncKeyValue
+from tenure._api.checked_state import CheckedState
+from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
+from tenure._api.keyvalue import BREATH, AsyncKeyValue
 from tenure._api.reads import USE_RUN
+from tenure._api.snapshots import span
+from tenure._api.views import LATER_PAGES
 from tenure._remote.backend import Remote
-from tenure.config import check_seconds
+from tenure._remote.threads import in_thread
+from tenure.config import as_seconds
 from tenure.engine._network.addresses import parse_dial_address
-from tenure.errors import InvalidArgument
+from tenure.errors import CredentialsError, InvalidArgument
 from tenure.store import Store
 
 if TYPE_CHECKING:
-    import ssl
     from collections.abc import AsyncIterator, Callable, Iterable
 
     from tenure._api.commands import Key
     from tenure._api.transactions import Transaction
+    from tenure.config import Duration
 
 __all__ = ["Connected", "connect"]
 
@@ -64,11 +73,26 @@ class Connected(Store):
 
 
 class AsyncConnected(AsyncKeyValue):
-    """The awaitable calls of a `Connected`, which threads carry out."""
+    """The awaitable calls of a `Connected`. They use the sockets of the caller's event loop."""
 
     def __init__(self, store: Connected) -> None:
         self._bind(store)
         self._remote = store._backend
+
+    async def get(  # type: ignore[override]
+        self,
+        key: Key,
+        default: object = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> object:
+        """As `KeyValue.get`."""
+        if max_age is not None:
+            return await super().get(key, default, max_age=max_age, timeout=timeout)
+        # There is no replica to look for, and each layer of coroutines would be passed twice.
+        value = await self._remote.query_async((b"GET", key_bytes(key)), timeout)
+        return default if value is None else value
 
     async def items(
         self,
@@ -82,18 +106,23 @@ class AsyncConnected(AsyncKeyValue):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`, but fetches all items before it yields the first."""
-        items = partial(
-            self._store.items,
-            prefix,
-            start=start,
-            stop=stop,
-            reverse=reverse,
-            limit=limit,
-            max_age=max_age,
-            timeout=timeout,
-        )
-        for pair in await self._remote.in_thread(lambda: list(items())):
+        if max_age is not None:
+            max_age_s(max_age)
+        islice((), limit)  # it refuses a wrong limit
+        deadline, (first, end) = deadline_of(timeout), span(prefix, start, stop)
+        self._remote.check()
+        state = CheckedState(self._remote, None)
+        pairs: list[tuple[bytes, bytes]] = []
+        while most := LATER_PAGES if limit is None else min(limit - len(pairs), LATER_PAGES):
+            found, more = await state.page_async(first, end, reverse, most, left_of(deadline))
+            pairs += found
+            if more is None:
+                break
+            first, end = (first, more) if reverse else (more, end)
+        for number, pair in enumerate(pairs, 1):
             yield pair
+            if number % BREATH == 0:
+                await asyncio.sleep(0)
 
     def transaction(self, *, timeout: float | None = None) -> Transaction:
         """Not available, because its reads would block the event loop. Use `run`."""
@@ -113,15 +142,15 @@ class AsyncConnected(AsyncKeyValue):
                 raise InvalidArgument("function: runs in a thread, so define it without `async`", field="function")
             return result
 
-        return await self._remote.in_thread(partial(self._store.run, attempt, timeout=timeout))
+        return await in_thread(partial(self._store.run, attempt, timeout=timeout))
 
 
 def connect(
     addresses: str | Iterable[str],
     *,
     password: str | None = None,
-    tls: ssl.SSLContext | None = None,
-    timeout: float = CALL_S,
+    tls: ssl.SSLContext | bool | str | os.PathLike[str] | None = None,
+    timeout: Duration = CALL_S,
 ) -> Store:
     """Connect to a group's store from a process that has no member.
 
@@ -129,15 +158,36 @@ def connect(
         addresses: where Redis clients reach its members, as "10.0.0.1:7121,10.0.0.2:7121". One is enough; with several,
             the others take over when one fails.
         password: the members' Redis password.
-        tls: how their certificates are checked; None: no TLS.
-        timeout: the default timeout of calls, in seconds.
+        tls: how their certificates are checked: the path of their authority's certificate, True for the system's
+            authorities, or a context. None or False: no TLS.
+        timeout: the default timeout of calls, as seconds or a `timedelta`; `math.inf`: none.
 
     Raises:
         InvalidArgument: an address is invalid.
+        CredentialsError: the file that `tls` names cannot be used.
     """
-    check_seconds("timeout", timeout)
+    timeout_s = as_seconds("timeout", timeout)
     given = addresses.split(",") if isinstance(addresses, str) else list(addresses)
     places = [parse_dial_address("addresses", one.strip()) for one in given]
     if not places:
         raise InvalidArgument("addresses: at least one is needed", field="addresses")
-    return Connected(Remote(places, password, tls, timeout))
+    return Connected(Remote(places, password, context_of(tls), timeout_s))
+
+
+def context_of(tls: object) -> ssl.SSLContext | None:
+    if tls is None or tls is False:
+        return None
+    if tls is True:
+        return ssl.create_default_context()
+    if isinstance(tls, str | os.PathLike):
+        path, context = os.fsdecode(tls), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        try:
+            context.load_verify_locations(path)
+        except OSError as error:
+            raise CredentialsError(
+                f"tls: {path} cannot be used as an authority's certificate: {error}", path=path
+            ) from error
+        return context
+    if not hasattr(tls, "wrap_bio"):  # gevent has a class of its own
+        raise InvalidArgument(f"tls: {tls!r} is not True, a path or an `ssl.SSLContext`", field="tls")
+    return cast("ssl.SSLContext", tls)

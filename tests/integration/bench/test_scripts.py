@@ -24,6 +24,7 @@ ENDS = {
     "attached": r"holder killed, leader of three +\d",
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
+    "connect": r"against redis.asyncio +\d",
     "dynamodb": r"GetItem, one client +[1-9]",
     "failover": r"transfer +slowest_client +1 +\d",
     "fence": r"compiled ratio +\d",

@@ -21,6 +21,7 @@ from certificates import Authority
 from tenure import admin
 from tenure._api.sessions import Session
 from tenure._process import clock
+from tenure._remote import attempts
 from tenure._remote import backend as remote
 from tenure._remote.connection import Connection
 from tenure.admin.client import ask_status
@@ -229,7 +230,8 @@ def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_s
 def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypatch):
     """The machine is suspended for most of a day while the write is under way."""
     suspended = [0.0]
-    monkeypatch.setattr(remote, "now_s", lambda: clock.now_s() + suspended[0])
+    for module in (remote, attempts):
+        monkeypatch.setattr(module, "now_s", lambda: clock.now_s() + suspended[0])
     with (
         without_leader() as address,
         tenure.connect(address, timeout=math.inf) as kv,

@@ -29,7 +29,7 @@ def client(member):
 
 
 def command(client, text):
-    return client._backend.ask(text.encode().split(), None)
+    return client._backend.query(text.encode().split(), None)
 
 
 def test_both_kinds_of_watcher_agree_and_continue_after_every_change(member, client):

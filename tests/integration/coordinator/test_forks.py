@@ -203,7 +203,7 @@ def test_a_child_does_not_hold_what_its_parent_holds(cluster):
 
 QUIET = """
 store["a"] = b"1"
-connection = store._backend._own.get().idle[0]
+connection = store._backend._own.get().connections.idle[0]
 folder = "/proc/self/fd"
 
 def inode():
@@ -223,7 +223,8 @@ def work():
     return inherited
 
 found = answers([forked(work) for _ in range(3)])
-tell(found=found, value=store["a"].decode(), same=store._backend._own.get().idle[0] is connection and inode() == before)
+value, idle = store["a"].decode(), store._backend._own.get().connections.idle
+tell(found=found, value=value, same=idle[0] is connection and inode() == before)
 """
 
 

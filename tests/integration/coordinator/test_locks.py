@@ -18,7 +18,6 @@ from tests.slowness import took_less
 import tenure
 from tenure._api.locks import claims
 from tenure._process import clock
-from tenure._remote import backend as remote
 from tenure._remote.connection import Connection
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
@@ -449,9 +448,7 @@ def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster)
             assert gets_it_soon(store)
 
 
-def test_many_waiters_leave_a_thread_free_for_renewals_and_releases(cluster, monkeypatch):
-    monkeypatch.setattr(remote, "MAX_THREADS", 3)
-
+def test_many_waiters_hold_up_no_renewal_and_no_release(cluster):
     async def use(store):
         async def work():
             async with store.lock("nightly", ttl=TTL_S):
@@ -490,5 +487,5 @@ def test_nothing_more_is_done_for_a_cancelled_task(cluster):
     with tenure.connect(follower(cluster)) as store:
         asyncio.run(use(store))
         until(lambda: ended)
-        store._backend._own.get().threads.shutdown(wait=True)
+        until(lambda: all(one.name != "tenure-connect" for one in threading.enumerate()))
         assert store.get("late") is None

@@ -4,7 +4,14 @@ left. Loop thread only, unless noted.
 
 from tenure._core.blob cimport Blob
 from tenure._host.forwarder cimport Envelope, Forwarder
+from tenure._redis.call cimport Call
+from tenure._store.watching cimport KeyChange
 
+cdef enum:
+    PAGE_BYTES = 1 << 20
+
+# Appends the four elements of a change. False: the key has changed again, and that change is reported instead.
+cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil
 # How the forwarder repeats TENURE.CALL.
 cdef const Envelope* call_envelope() noexcept nogil
 # Builds the request that releases the lock which `request` waits for; null if there is none, or no memory. Any thread.

@@ -54,7 +54,6 @@ import tenure._store.locks
 import tenure._store.deduplication  # a leader understands every request of these modules
 
 cdef enum:
-    PAGE_BYTES = 1 << 20
     MAX_WORDS = 64             # of a deduplicated command
     PLAIN = 3                   # higher protocol bytes mark transactions and watches (request.pxd)
 
@@ -212,7 +211,6 @@ cdef void list_locks(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ watching
 
 cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil:
-    """False: the key has changed again, and that change is reported instead."""
     # relaxed: this thread stores it. Not `c.root`, which has changes that may never be committed
     cdef const Root* committed = <const Root*>space_at(c.base, c.store.versions.shared.published.load(memory_order_relaxed))
     cdef Key value = one.value

@@ -40,6 +40,7 @@ from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops
 from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all
+from tenure._redis.connections.tagged cimport tagged_beat, tagged_drain, tagged_forget
 from tenure._redis.connections.tracking cimport stop_tracking, tracking_flush
 from tenure._redis.connections.types cimport (
     COMMANDS_PER_PASS, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new,
@@ -227,6 +228,7 @@ cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
     c.fd = -1
     directory_remove(s.front.directory, c.id)
     ops_forget(c)
+    tagged_forget(s, c)
     unsubscribe_all(s, c)
     stop_tracking(s, c)
     stop_monitoring(s, c)
@@ -509,7 +511,7 @@ cdef void send_output(ClientSide* s, Client* c) noexcept nogil:
 
 cdef void flush_client(ClientSide* s, Client* c) noexcept nogil:
     cdef uint32_t events = 0
-    if not ops_drain(s, c):
+    if not ops_drain(s, c) or (c.has_tagged_answers and not tagged_drain(s, c)):
         client_close(s, c)
         return
     send_output(s, c)
@@ -695,6 +697,8 @@ cdef void side_tick(ClientSide* s) noexcept nogil:
     cdef Client* c
     if s.monitors_count:
         tell_monitors(s)
+    if s.tagged_count and s.beat_ns <= s.pass_ns:
+        tagged_beat(s)
     if s.has_paused:
         resume_clients(s)
     if s.lingering_count or s.shaking_count or s.full_count:

@@ -22,14 +22,15 @@ from tenure._redis.connections.session cimport session_execute
 from tenure._redis.connections.statistics cimport (
     COUNT_CALLS, COUNT_FAILED, COUNT_REJECTED, count_command, count_error, count_up,
 )
+from tenure._redis.connections.tagged cimport tagged_execute
 from tenure._redis.connections.tracking cimport choose_caching, may_cache, track_leader_read, track_read
 from tenure._redis.connections.transactions cimport (
     break_transaction, collect, discard_transaction, is_collecting, transact, write_marked,
 )
 from tenure._redis.connections.types cimport (
-    HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CLIENT, SESSION_DISCARD,
-    SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_QUIT, SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH,
-    SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
+    HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CANCEL, SESSION_CLIENT,
+    SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_POLL, SESSION_QUEUE, SESSION_QUIT,
+    SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
 )
 from tenure._redis.execute cimport check_request
 from tenure._redis.table cimport arity_fits, command_of
@@ -112,6 +113,8 @@ cdef bint execute_session(
         return reply_in_turn(s, c, choose_caching(c, &arguments[2])) or refuse_memory(s, c)
     if c.ops or (session == SESSION_SENTINEL and awaits_election(s, c, &arguments[1])):
         return False
+    if session == SESSION_QUEUE or session == SESSION_POLL or session == SESSION_CANCEL:
+        return tagged_execute(s, c, command, arguments, count) or refuse_memory(s, c)
     return session_execute(s, c, command, arguments, count) or refuse_memory(s, c)
 
 

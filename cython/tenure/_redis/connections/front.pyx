@@ -38,7 +38,7 @@ from tenure._redis.connections.clients cimport (
 )
 from tenure._redis.connections.client_directory cimport directory_free, directory_new
 from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
-from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting
+from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting, ops_wake_polls
 from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
 from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_audience, tell_audience
 from tenure._redis.connections.threads cimport (
@@ -325,6 +325,7 @@ cdef void tell_addresses(Front* f) noexcept nogil:
     if not urgent and f.pass_ns < f.tell_addresses_ns:
         return
     f.tell_addresses_ns = f.pass_ns + TELL_ADDRESSES_NS
+    f.orders.knows_leader.store(raft.lead != 0, memory_order_relaxed)       # relaxed: see `tagged_beat`
     table = addresses_new(&f.book, f.member)
     if table == NULL:
         return                                            # the next attempt is soon
@@ -354,6 +355,7 @@ cdef bint tell_news(Front* f) noexcept nogil:
 cdef bint front_flush(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
     cdef bint more
+    ops_wake_polls(f)
     tell_addresses(f)
     notice_users(f.sides[0])
     if f.sides[0].users_version != f.users_told:
@@ -376,9 +378,14 @@ cdef void front_tick(void* self, int64_t monotonic_ns) noexcept nogil:
 
 cdef int64_t front_due_ns(const void* self) noexcept nogil:
     cdef const Front* f = <const Front*>self
+    cdef int64_t due_ns = INT64_MAX
     if (not f.accepting and f.listen_fd >= 0) or side_wants_ticks(f.sides[0]) or f.reads_again != NULL:
         return 0
-    return INT64_MAX if f.timed.oldest == NULL else f.timed.oldest.deadline_ns
+    if f.sides[0].tagged_count:
+        due_ns = f.sides[0].beat_ns
+    if f.polls != NULL:
+        due_ns = min(due_ns, f.polls_due_ns)
+    return due_ns if f.timed.oldest == NULL else min(due_ns, f.timed.oldest.deadline_ns)
 
 
 cdef void front_end(void* self) noexcept nogil:

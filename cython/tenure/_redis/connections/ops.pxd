@@ -2,12 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._redis.connections.types cimport Front, Op, OpChain
-
-cdef enum OpCode:
-    # Results of a command in addition to Code and Outcome.
-    OP_REFUSED = 201            # `reply` says why
-    OP_LISTED = 202             # an errand has visited every thread
+from tenure._redis.connections.types cimport Front, Op
 
 # Takes over an op from its client side. The op is returned settled exactly once, immediately or later.
 cdef void op_begin(Front* f, Op* op) noexcept nogil
@@ -18,10 +13,12 @@ cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil
 cdef void op_answered(Op* op) noexcept nogil
 # Releases one holder's reference. `at_home`: called on the op's own thread.
 cdef void op_release(Op* op, bint at_home) noexcept nogil
-cdef void chain_add(OpChain* chain, Op* op) noexcept nogil      # any thread, its own chains
 
 # At the end of a pass's serving: asks for a ReadIndex.
 cdef void ops_submit(Front* f) noexcept nogil
+
+# After apply: ends the polls that have waited long enough.
+cdef void ops_wake_polls(Front* f) noexcept nogil
 
 # Something is left that the next pass should submit.
 cdef inline bint ops_waiting(const Front* f) noexcept nogil:

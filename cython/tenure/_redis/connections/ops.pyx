@@ -21,6 +21,7 @@ from tenure._redis.commands.own_clients cimport call_envelope, withdraw
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_now_ns
+from tenure._core.fence cimport fence
 from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, Envelope, forwarder_submit_in_line
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
@@ -30,8 +31,10 @@ from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
 from tenure._redis.call cimport FLAG_DEDUPLICATED
+from tenure._redis.connections.polls cimport poll_finish, poll_park, polls_release, polls_step
 from tenure._redis.connections.types cimport (
-    OP_IS_ERRAND, OP_IS_WRITE, Client, OpList, ReadBatch, count_abandoned, op_last_holder,
+    OP_IS_ERRAND, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
+    op_last_holder,
 )
 
 cdef enum:
@@ -39,15 +42,6 @@ cdef enum:
     MAX_KEPT = 1 << 20
 
 # --------------------------------------------------------------------------------------------------------------- ops
-
-cdef void chain_add(OpChain* chain, Op* op) noexcept nogil:
-    op.newer = NULL
-    if chain.first == NULL:
-        chain.first = op
-    else:
-        chain.last.newer = op
-    chain.last = op
-
 
 cdef void op_release(Op* op, bint at_home) noexcept nogil:
     if op.shared and not op_last_holder(&op.holders):
@@ -76,6 +70,8 @@ cdef void op_answered(Op* op) noexcept nogil:
         client.held_bytes -= op.held_bytes
         op.held_bytes = op.value.size if op.value != NULL else 0
         client.held_bytes += op.held_bytes
+    if op.tag:
+        client.has_tagged_answers = True
     if not client.dirty:
         # there is room for every client
         client.dirty = op.side.dirty.push(client)
@@ -153,6 +149,10 @@ cdef void op_begin(Front* f, Op* op) noexcept nogil:
         return
     op.settled = False
     op.completion.claim = CLAIM_OPEN
+    if op.kind == OP_IS_POLL:
+        if f.ending or not poll_park(f, op):
+            fence_poll(f, op)
+        return
     op_link(f, op)
     if op.kind == OP_IS_WRITE:
         op.completion.done = write_done
@@ -175,10 +175,12 @@ cdef void send_on(Front* f, Op* op) noexcept nogil:
 cdef void ops_release(Front* f) noexcept nogil:
     """Every completion has been called: only what was never handed out is left."""
     ops_give_up(f)
+    polls_release(f)
 
 
 cdef void ops_end(Front* f) noexcept nogil:
     f.ending = True
+    ops_wake_polls(f)
     ops_submit(f)
     ops_give_up(f)
     settle_all(&f.timed)
@@ -259,7 +261,10 @@ cdef void batch_settle(ReadBatch* batch, int32_t code) noexcept nogil:
             continue
         if code == OUTCOME_OK:
             f.gauges.read_index_reads.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        op_settle(batch.ops.data[i], code)
+        if code == OUTCOME_OK and batch.ops.data[i].kind == OP_IS_POLL:
+            answer_poll(f, batch.ops.data[i])
+        else:
+            op_settle(batch.ops.data[i], code)
     batch.ops.release()
     free(batch)
 
@@ -326,6 +331,38 @@ cdef void ask_read_index(Front* f) noexcept nogil:
     member_read_batch(f.member, &caller, batch.ops.size, clock_now_ns())
 
 
+# ------------------------------------------------------------------------------------------------------------- polls
+
+cdef void answer_poll(Front* f, Op* op) noexcept nogil:
+    op_settle(op, <int32_t>OUTCOME_GIVEN_UP if count_abandoned(&op.abandoned) else poll_finish(f, op))
+
+
+cdef void fence_poll(Front* f, Op* op) noexcept nogil:
+    """The client takes the reply as a sign that it has missed nothing, so a poll ends like a read."""
+    op_link(f, op)
+    if f.ending:
+        op_settle(op, OUTCOME_CLOSED)
+    elif count_abandoned(&op.abandoned) or fence(f.member.lease, f.member.applied) >= 0:
+        answer_poll(f, op)
+    else:
+        begin_read(f, op)
+
+
+cdef void step_polls(Front* f, bint abandoned) noexcept nogil:
+    cdef OpChain ended = OpChain(NULL, NULL)
+    cdef Op* op
+    if f.polls != NULL:
+        polls_step(f, abandoned, &ended)
+    while ended.first != NULL:
+        op = ended.first
+        ended.first = op.newer
+        fence_poll(f, op)
+
+
+cdef void ops_wake_polls(Front* f) noexcept nogil:
+    step_polls(f, False)
+
+
 # ------------------------------------------------------------------------------------------------------------ passes
 
 cdef void note_abandoned_ops(Front* f) noexcept nogil:
@@ -339,6 +376,7 @@ cdef void note_abandoned_ops(Front* f) noexcept nogil:
         if count_abandoned(&op.abandoned):
             op.completion.claim = CLAIM_GIVEN_UP
         op = op.newer
+    step_polls(f, True)
     forwarder_tick(f.forwarder, f.pass_ns)      # tells a remote leader at once
 
 

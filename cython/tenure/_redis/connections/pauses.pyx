@@ -7,7 +7,9 @@ from tenure._core.clock cimport clock_monotonic_ns
 from tenure._net.resp cimport emit_simple, resp_integer
 from tenure._redis.call cimport FLAG_READ
 from tenure._redis.connections.wording cimport error, is_word, wrong_arity
-from tenure._redis.connections.types cimport SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUIT
+from tenure._redis.connections.types cimport (
+    SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUEUE, SESSION_QUIT,
+)
 
 cdef enum:
     MAX_PAUSE_MS = 1000000000          # eleven days
@@ -41,7 +43,7 @@ cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept n
     if s.front.orders.paused_until_ns.load(memory_order_relaxed) <= s.pass_ns or command.session == SESSION_CLIENT or (
             command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT):
         return False
-    if not s.front.orders.pauses_reads.load(memory_order_relaxed) and (
+    if not s.front.orders.pauses_reads.load(memory_order_relaxed) and command.session != SESSION_QUEUE and (
             command.flags & FLAG_READ
             or (command.run == NULL and not (command.session == SESSION_EXEC and c.transaction.writes))):
         return False

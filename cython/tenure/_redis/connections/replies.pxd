@@ -8,6 +8,8 @@ from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide, Op, OpKind
 from tenure._store.node cimport Key
 
+# A pending command that is in no queue; null without memory.
+cdef Op* op_alone(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
 # Appends a pending command to the client's queue; null without memory.
 cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
 # Marks an op whose reply is already in `op.reply`, so that it only waits for its turn.

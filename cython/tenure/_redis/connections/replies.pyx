@@ -23,9 +23,7 @@ from tenure._raft.types cimport (
 )
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.commands.own_clients cimport withdrawal_new
-from tenure._redis.connections.ops cimport (
-    OP_LISTED, OP_REFUSED, chain_add, op_begin, op_release,
-)
+from tenure._redis.connections.ops cimport op_begin, op_release
 from tenure._redis.connections.reading cimport READING_DONE, READING_MEMORY, Reading, read_here
 from tenure._redis.connections.rights cimport is_forbidden, request_of
 from tenure._redis.connections.wording cimport error
@@ -33,7 +31,8 @@ from tenure._redis.connections.slowlog cimport SLOW_NS, note_slow
 from tenure._redis.connections.statistics cimport COUNT_FAILED, COUNT_NS, count_command, count_error
 from tenure._redis.connections.tracking cimport release_invalidations, track_leader_read, track_read
 from tenure._redis.connections.types cimport (
-    ERRAND_KILL, ERRAND_LIST, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, UNBLOCK_ERROR, Front, Transaction, note_abandoned,
+    ERRAND_KILL, ERRAND_LIST, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, OP_LISTED, OP_REFUSED, UNBLOCK_ERROR, Front, Transaction,
+    chain_add, note_abandoned,
 )
 from tenure._redis.request cimport request_new
 from tenure._redis.users.users cimport REFUSAL_BYTES
@@ -41,7 +40,7 @@ from tenure._redis.users.users cimport REFUSAL_BYTES
 
 # ---- on the way to the op side
 
-cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil:
+cdef Op* op_alone(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil:
     cdef Op* op = s.free_ops
     if op != NULL:
         s.free_ops = op.next
@@ -57,6 +56,13 @@ cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* comma
     op.command = command
     op.unheard = client.hearing != HEARS_ALL
     op.seat = client.slot
+    return op
+
+
+cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil:
+    cdef Op* op = op_alone(s, client, kind, command)
+    if op == NULL:
+        return NULL
     if client.last == NULL:
         client.first = op
     else:

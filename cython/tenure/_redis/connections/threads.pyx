@@ -22,7 +22,7 @@ is and ends. A thread ends once its ops are back and their replies were given to
 A thread takes no lock for a plain read or write, never asks for the GIL, and is joined by the thread that stops the host.
 """
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
@@ -44,9 +44,11 @@ from tenure._redis.connections.clients cimport (
     side_tick, side_wants_ticks, watch,
 )
 from tenure._redis.connections.client_directory cimport directory_has_mail
-from tenure._redis.connections.ops cimport chain_add, op_answered, op_begin, ops_end
+from tenure._redis.connections.ops cimport op_answered, op_begin, ops_end
 from tenure._redis.connections.subscriptions cimport hear
-from tenure._redis.connections.types cimport Op, OpChain, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new
+from tenure._redis.connections.types cimport (
+    Op, OpChain, chain_add, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new,
+)
 from tenure._store.store cimport store_time_ms
 
 cdef extern from "<unistd.h>" nogil:
@@ -132,7 +134,11 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
         return 0
     if s.outbox.first != NULL:
         return RETRY_MS
-    return TICK_MS if side_wants_ticks(s) else -1
+    if side_wants_ticks(s):
+        return TICK_MS
+    if s.tagged_count == 0:
+        return -1
+    return 0 if s.dirty.size else <int>(max(s.beat_ns - s.pass_ns, <int64_t>0) // 1000000 + 1)
 
 
 cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:

@@ -28,6 +28,7 @@ constexpr size_t OBSTACLE_BYTES = 1024;
 struct FrontOrders {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
+    std::atomic<bool> knows_leader{false};          // the loop sets it; see tagged.pxd
     // The last sample that INFO took for `instantaneous_ops_per_sec`.
     std::atomic<int64_t> sampled_ns{0}, sampled_commands{0}, commands_per_s{0};
 

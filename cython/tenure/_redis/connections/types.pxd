@@ -49,6 +49,12 @@ cdef enum OpKind:
     OP_IS_WRITE = 1                 # waits for apply, here or on the leader
     OP_IS_READ = 2                  # waits for a quorum, or for the removal of an expired key
     OP_IS_ERRAND = 3                # goes from thread to thread, to the clients of each (client_commands.pxd)
+    OP_IS_POLL = 4                  # waits for a change of keys, and then for a quorum (polls.pxd)
+
+cdef enum OpCode:
+    # Results of a command in addition to Code and Outcome.
+    OP_REFUSED = 201                # `reply` says why, or is the reply of a poll
+    OP_LISTED = 202                 # an errand has visited every thread
 
 cdef enum Errand:
     ERRAND_LIST = 0
@@ -75,6 +81,7 @@ cdef struct Op:
     Op* next                        # the client's next command
     bint answered                   # it is back, and the client side owns all of it again
     int64_t since_ns                # CLOCK_MONOTONIC of the pass in which it came
+    int64_t tag                     # not 0: it is answered out of turn (tagged.pxd)
     bint tracked                    # its client may cache the reply (tracking.pxd)
     bint marked                     # its request is between two author marks (tracking.pxd)
     Vec[char] invalidations         # that have to follow its reply
@@ -95,8 +102,10 @@ cdef struct Op:
     uint8_t errand                  # of OP_IS_ERRAND
     uint8_t how                     # ...
     uint8_t unblocked               # for a blocked command: CLIENT UNBLOCK ended it (UnblockHow)
-    uint32_t found                  # of OP_IS_ERRAND: clients that matched
+    uint32_t found                  # of OP_IS_ERRAND: clients that matched; of OP_IS_POLL: changes
     uint32_t visited                # ... sides asked so far
+    uint64_t version                # of OP_IS_POLL: its place in the journal
+    uint64_t change                 # ...
     uint64_t leader                 # a hint that came with the code
     uint64_t held_bytes             # what it may hold until it is answered: its request and its reply
     Blob* payload                   # of a write: the request; owned
@@ -111,7 +120,7 @@ cdef struct Op:
 
     # Only the op side touches these, even after the answer.
     Op* older                       # all ops without an outcome, in order of their deadlines
-    int64_t deadline_ns
+    int64_t deadline_ns             # a poll arrives with the duration of its wait here
     bint outstanding                # a completion or a read batch refers to it
     bint settled                    # `code` and what belongs to it are final
 
@@ -122,6 +131,14 @@ cdef struct OpList:
 cdef struct OpChain:
     Op* first                       # linked by `newer`, in order
     Op* last
+
+cdef inline void chain_add(OpChain* chain, Op* op) noexcept nogil:
+    op.newer = NULL
+    if chain.first == NULL:
+        chain.first = op
+    else:
+        chain.last.newer = op
+    chain.last = op
 
 cdef struct Subscription:
     # See subscriptions.pxd.
@@ -135,7 +152,7 @@ cdef enum SessionCommand:
     SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC, SESSION_HELLO, SESSION_INFO
     SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_ROLE
     SESSION_SELECT, SESSION_PUBSUB, SESSION_RESET, SESSION_SENTINEL, SESSION_SSUBSCRIBE, SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE
-    SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH
+    SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, SESSION_CANCEL, SESSION_POLL, SESSION_QUEUE
 
 cdef struct Transaction:
     # See transactions.pyx.
@@ -201,6 +218,8 @@ cdef struct Client:
     bint blocked                    # the last of them waits for a key
     uint8_t ops_kind                # OpKind of all of them: reads and writes do not overtake each other
     uint64_t held_bytes             # by all of them
+    Vec[Op*] tagged                 # its waits, which are not among these ops but count in `held_bytes`
+    bint has_tagged_answers
     int32_t protocol                # 2 or 3
     bint authenticated
     User* user                      # null: the user `default`, without stored rules (authentication.pxd)
@@ -292,6 +311,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
     cdef cppclass FrontOrders:
         atomic[int64_t] paused_until_ns     # CLOCK_MONOTONIC
         atomic[bint] pauses_reads
+        atomic[bint] knows_leader
         atomic[int64_t] sampled_ns
         atomic[int64_t] sampled_commands
         atomic[int64_t] commands_per_s
@@ -358,6 +378,8 @@ cdef struct ClientSide:
     uint32_t full_count
     uint32_t shaking_count
     uint32_t monitors_count
+    size_t tagged_count             # waits of all its clients
+    int64_t beat_ns                 # when they get their next beat
     bint has_paused                 # clients, which a tick resumes
     Client* dead
     Vec[Client*] ready              # have something to do this pass
@@ -439,6 +461,8 @@ cdef struct Front:
     OpList blocked                  # blocking ops, which have no deadline, in order of arrival
     uint32_t abandoned              # how many clients of I/O threads disconnected while blocked (`note_abandoned`)
     uint32_t abandoned_seen
+    void* polls                     # the state of `polls.pyx`; null: no client has polled lately
+    int64_t polls_due_ns            # ... no poll's time is up before this
     ReadBatch* reads                # of this pass; null: none yet
     ReadBatch* reads_again          # found no leader; retried at the next tick
 

@@ -1,0 +1,97 @@
+"""What calls through `tenure.connect` cost in asyncio, and what a free lock costs. Run `python benchmarks/connect.py`.
+
+The member has a process of its own. Calls are timed alternately, by the clock and by the client's processor time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+import tempfile
+import time
+from statistics import median
+from typing import TYPE_CHECKING, Any
+
+import options
+import redis.asyncio
+
+import tenure
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+MEMBER = """
+import sys, tenure
+with tenure.open(sys.argv[1], redis="127.0.0.1:0") as store:
+    print(store.engine.redis_address, flush=True)
+    sys.stdin.read()
+"""
+READS, WRITES = 200, 10  # in each turn
+
+
+def blocking(call: Callable[[], object], count: int) -> Callable[[], Awaitable[int]]:
+    async def repeat() -> int:
+        for _ in range(count):
+            call()
+        return count
+
+    return repeat
+
+
+def awaited(call: Callable[[], Awaitable[object]], count: int) -> Callable[[], Awaitable[int]]:
+    async def repeat() -> int:
+        for _ in range(count):
+            await call()
+        return count
+
+    return repeat
+
+
+async def compare(
+    name: str, ours: Callable[[], Awaitable[int]], reference: Callable[[], Awaitable[int]], goal: float, turns: int
+) -> None:
+    samples: dict[Any, list[tuple[float, float]]] = {ours: [], reference: []}
+    for _ in range(turns):
+        for candidate, taken in samples.items():
+            began_s, used_s = time.perf_counter(), time.process_time()
+            count = await candidate()
+            taken.append(((time.perf_counter() - began_s) / count * 1e6, (time.process_time() - used_s) / count * 1e6))
+    (our_us, our_used_us), (their_us, their_used_us) = (map(median, zip(*one, strict=True)) for one in samples.values())
+    print(
+        f"{name:44} {our_us / their_us:5.2f} times  goal {goal:4.2f}  {our_us:.0f} us against {their_us:.0f} us; "
+        f"processor {our_used_us:.0f} against {their_used_us:.0f}"
+    )
+
+
+async def measure(address: str, turns: int) -> None:
+    with tenure.connect(address) as store:
+        store["k"] = bytes(100)
+        aio, lock = store.aio, store.lock("free")
+
+        def take_and_release() -> None:
+            with lock:
+                pass
+
+        write = blocking(lambda: store.set("k", bytes(100)), WRITES)
+        await compare("a free lock, against one write", blocking(take_and_release, WRITES), write, 2.2, turns)
+        get = awaited(lambda: aio.get("k"), READS)
+        await compare("await aio.get, against get", get, blocking(lambda: store.get("k"), READS), 1.5, turns)
+        async with redis.asyncio.Redis.from_url(f"redis://{address}") as other:
+            await compare("await aio.get, against redis.asyncio", get, awaited(lambda: other.get("k"), READS), 1, turns)
+
+
+if __name__ == "__main__":
+    parser = options.parser(__doc__)
+    parser.add_argument("--turns", type=int, default=101)
+    parser.add_argument("--uvloop", action="store_true", help="use uvloop instead of asyncio's own loop")
+    given = options.parse(parser, turns=3)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen(
+            [sys.executable, "-c", MEMBER, folder], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        ) as member,
+    ):
+        assert member.stdout is not None
+        run = __import__("uvloop").run if given.uvloop else asyncio.run
+        run(measure(member.stdout.readline().decode().strip(), given.turns))

@@ -1,0 +1,195 @@
+"""`Attempts`: one call on its way from member to member. It decides what a failure means, and does no I/O.
+
+Trying again is safe because a request only reads, has a deduplication number, or names the holder of a lock.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import ssl
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.backend import ANY_FATE
+from tenure._api.codec import ReplyError, locks
+from tenure._api.codec_python import pack, unpack
+from tenure._api.commands import refusal
+from tenure._api.repetitions import as_repetition
+from tenure._api.sessions import REPEATED_S
+from tenure._process.clock import now_s
+from tenure._remote.member import NotSentError, quiet_limit_s
+from tenure.errors import Closed, CredentialsError, InvalidArgument, OutcomeUnknown, Timeout, Unauthorized
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._remote.member import Member
+    from tenure._remote.route import Route
+
+__all__ = ["CLOSED", "NUMBER_TAKEN", "Attempts", "Kind", "Poll", "Take"]
+
+PAUSE_S = 0.05
+LONG_PAUSE_S = 0.25  # after many failures: in an outage, a thousand callers try again
+MANY_FAILURES = 40
+CLOSED = "the connection is closed"
+NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
+NUMBER_TAKEN = "number_taken"
+# Replies that mean "not executed"; a retry or another member may succeed.
+ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
+CONTINUES = 0x80  # in a byte of a number
+AFTER_NAME = re.compile(rb"(?:[\x80-\xff]*[\x00-\x7f]){2}([\x80-\xff]*[\x00-\x7f])")  # holder, TTL, wait
+
+
+class Kind(Enum):
+    """The kind of a request, which decides how it is retried and which connections it shares."""
+
+    READ = auto()
+    WRITE = auto()
+    TAKE = auto()
+    KEEP = auto()
+    GIVE_BACK = auto()  # it is sent even if the client is closed
+    POLL = auto()
+
+
+class Attempts:
+    """The first attempt costs little, since most calls need no other.
+
+    Attributes:
+        is_unknown: whether a member may have executed it. Another member's refusal then proves nothing.
+    """
+
+    is_unknown = False
+    _failures = 0
+    _error: BaseException | None = None
+    _untrusted: frozenset[Member] = frozenset()
+    _distrust: BaseException | None = None
+    _has_reached_one = False
+
+    def __init__(self, kind: Kind, arguments: Sequence[bytes], timeout_s: float) -> None:
+        self.kind = kind
+        self.arguments = arguments
+        self.begun = now_s()
+        self.deadline = self.begun + timeout_s
+        self.quiet_s = quiet_limit_s(timeout_s)
+
+    def after_failure(self, route: Route, member: Member, error: Exception) -> float:
+        """Return the pause before the next attempt, or raise what the caller gets."""
+        cause = error.__cause__ if (is_unsent := isinstance(error, NotSentError)) else error
+        text = str(cause) if isinstance(cause, ReplyError) else None
+        self._error = cause
+        self._has_reached_one |= not is_unsent
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            self._distrust = cause
+            self._untrusted |= {member}
+            if len(self._untrusted) == len(route.members):
+                self._refuse(not_trusted(cause), cause)
+        elif is_unsent:
+            if text is not None and text.startswith(NOT_ADMITTED):
+                self._refuse(Unauthorized(text), error)
+        elif text is None or text.startswith("UNKNOWN"):
+            self.note_loss()
+        elif not text.startswith(ELSEWHERE):
+            self._refuse(error_from_reply(text), error)
+        route.leave(member)
+        self._failures += 1
+        if self._failures <= len(route.members) and text is None:
+            return 0.0
+        return max(0.0, min(PAUSE_S if self._failures < MANY_FAILURES else LONG_PAUSE_S, self.deadline - now_s()))
+
+    def note_loss(self) -> None:
+        """It was sent, and no answer came."""
+        if self.is_unknown or self.kind in (Kind.READ, Kind.POLL):
+            return
+        self.is_unknown = True
+        self.arguments = [self.arguments[0], as_repetition(self.arguments[1])]
+        if self.kind is Kind.WRITE:
+            self.deadline = min(self.deadline, self.begun + REPEATED_S)
+
+    def _refuse(self, refused: Exception, cause: BaseException) -> None:
+        if self.is_unknown:
+            raise OutcomeUnknown(f"no member knows the outcome: {ANY_FATE}") from refused
+        raise refused from cause
+
+    def check_closed(self) -> None:
+        """Raise what the caller gets now that its store is closed."""
+        if self.kind is Kind.GIVE_BACK:
+            return
+        if self.is_unknown:
+            raise OutcomeUnknown(f"the connection was closed before an answer came: {ANY_FATE}")
+        raise Closed(CLOSED)
+
+    def overdue(self, diagnosis: str) -> Exception:
+        """Return what the caller gets at the deadline."""
+        error: Exception
+        if self.is_unknown:
+            error = OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
+        elif self._distrust is not None and not self._has_reached_one:
+            error = not_trusted(self._distrust)
+        else:
+            last = "" if self._error is None else f"; the last attempt ended with: {self._error}"
+            error = Timeout(f"no member could be reached in time{last}{diagnosis}")
+        error.__cause__ = self._error
+        return error
+
+
+class Take(Attempts):
+    """A request for a lock. `_store/locks.pxd` has the format; only its first five fields are known here.
+
+    Attributes:
+        name: that of the lock.
+        waits: whether it may wait in the lock's queue.
+    """
+
+    def __init__(self, request: bytes, timeout_s: float) -> None:
+        size, at = (request[2], 3) if request[2] < CONTINUES else (unpack(request[2:4], 1)[0], 4)
+        if (numbers := AFTER_NAME.match(request, at + size)) is None:
+            raise InvalidArgument("the request for a lock is malformed", field="request")
+        self.name = request[at : at + size]
+        self._head, self._wait, self._tail = request[: numbers.start(1)], numbers[1], request[numbers.end() :]
+        self.waits = self._wait != b"\0"
+        super().__init__(Kind.TAKE, [b"TENURE.TAKE", self._head + b"\0" + self._tail], timeout_s)
+
+    def waiting_request(self) -> bytes:
+        """Return the request with what is left of its wait. `arguments` has it without any."""
+        (wait_ms,) = unpack(self._wait, 1)
+        if wait_ms < locks.FOR_EVER_MS:
+            wait_ms = max(0, wait_ms - int((now_s() - self.begun) * 1000))
+        request = self._head + pack(wait_ms) + self._tail
+        return as_repetition(request) if self.is_unknown else request
+
+    def undo(self, reply: Any) -> list[bytes] | None:
+        """Return the release of a lock that was granted after its caller had gone.
+
+        The caller's own release travels on another connection, and may have arrived before this request.
+        """
+        if not isinstance(reply, bytes) or not locks.decode(reply):
+            return None
+        return [b"TENURE.CALL", self._head[:1] + bytes([locks.GIVE_BACK]) + self._head[2:] + b"\0"]
+
+
+class Poll(Attempts):
+    """A question for changes, which the member keeps open."""
+
+    def __init__(self, prefixes: Sequence[bytes], after: tuple[int, int], wait_s: float, timeout_s: float) -> None:
+        super().__init__(Kind.POLL, prefixes, wait_s + timeout_s)
+        self._after = after
+        self._wait_s = wait_s
+
+    def command(self) -> list[bytes]:
+        """Return the command, with what is left of its wait."""
+        wait_ms = max(0, math.ceil((self.begun + self._wait_s - now_s()) * 1000))
+        return [b"TENURE.POLL", b"%d" % self._after[0], b"%d" % self._after[1], b"%d" % wait_ms, *self.arguments]
+
+
+def not_trusted(cause: BaseException) -> CredentialsError:
+    return CredentialsError(f"the certificate of the member is not trusted: {cause}")
+
+
+def error_from_reply(reply: str) -> Exception:
+    """Convert an error reply to an exception."""
+    if reply == "ERR not a request":
+        return InvalidArgument("another request has already used this request's number", reason=NUMBER_TAKEN)
+    if reply.startswith(NOT_ADMITTED):
+        return Unauthorized(reply)
+    return refusal(reply)

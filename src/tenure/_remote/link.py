@@ -1,0 +1,401 @@
+"""`Link`: one connection of one event loop, on which any number of commands are under way. Only that loop's thread.
+
+It has no task and no transport, only callbacks, and only its loop refers to it. So a loop that is closed takes its
+links along. One timer serves the deadlines of all commands.
+
+A *tagged* command waits without blocking the connection: `_redis/connections/tagged.pxd` has the protocol.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from tenure._api.codec import ReplyError
+from tenure._process.clock import now_s
+from tenure._process.forks import this_process
+from tenure._process.signals import is_from_signal_handler
+from tenure._remote.member import QUIET_S, SILENT, STEP_S, NotSentError
+from tenure._remote.protocol import NO_MEMBER_THERE, Push, Replies, encode, greeting
+from tenure._remote.stream import Stream
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from tenure._remote.member import Member
+    from tenure._remote.sockets import Target
+
+__all__ = ["Link", "Mode"]
+
+IDLE_S = 30.0  # after which a link closes
+FRESH_S = 0.02  # a link that was used this recently is not checked
+SHORTEST_STEP_S = 0.01
+BEAT_S = 0.75  # a member beats twice a second
+BATCH_BYTES = 1 << 18
+
+# The caller's future, its deadline, the silence after which it doubts the member, and its tag or 0.
+Entry: TypeAlias = "tuple[asyncio.Future[Any], float, float, int]"
+Undo: TypeAlias = "Callable[[Any], Sequence[bytes] | None]"
+
+
+class Mode:
+    """How a link is used.
+
+    Attributes:
+        capacity: how many commands may be under way on one link; None: any number.
+        gathers: whether even the first command of a turn of the loop waits for the others, to leave in one send.
+        blocks: whether the member may keep a command without any sign of life.
+        is_tagged: whether the commands are tagged.
+    """
+
+    def __init__(
+        self, capacity: int | None = None, *, gathers: bool = False, blocks: bool = False, is_tagged: bool = False
+    ) -> None:
+        self.capacity = capacity
+        self.gathers = gathers
+        self.blocks = blocks
+        self.is_tagged = is_tagged
+
+
+class Link:
+    """It connects when it is first asked.
+
+    A command's future fails with `NotSentError`, with the `ReplyError` of its reply, or with the `OSError` that leaves
+    its outcome unknown. Cancelling the future drops a command that has not left, and ends a wait.
+    """
+
+    def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.is_closed = False
+        self._member = member
+        self._targets = list(targets)
+        self._mode = mode
+        self._doubts = doubts
+        self._here = this_process().here
+        self._stream: Stream | None = None
+        self._replies = Replies()
+        self._unsent: deque[tuple[Entry, bytes]] = deque()
+        self._asked: deque[Entry] = deque()
+        self._tagged: dict[int, Entry] = {}
+        self._undoing: dict[int, Undo] = {}
+        self._last_tag = 0
+        self._is_connected = self._has_greeted = self._is_ready = False
+        self._is_flushing = self._is_writing = self._is_retired = False
+        self._is_in_step = False  # if a step finds this set, a signal handler has raised in the middle of the last one
+        self._request_bytes = 0
+        self._heard_at = now_s()
+        self._missed_at = math.inf  # since when beats are missing although the address serves
+        self._due = math.inf
+
+    def load(self) -> int:
+        """Return an upper bound of the commands under way."""
+        return len(self._unsent) + max(len(self._asked), len(self._tagged))
+
+    def is_usable(self) -> bool:
+        """Whether it is still open. Its loop may not have run since the member closed it."""
+        if self._is_ready and now_s() - self._heard_at > FRESH_S and not self._asked and not self._tagged:
+            self._step(self.close if self._member.left_at > self._heard_at else self._receive)
+        return not self.is_closed and not (self._is_retired and not self.load())
+
+    def ask(
+        self, arguments: Sequence[bytes], deadline: float, quiet_s: float = QUIET_S, undo: Undo | None = None
+    ) -> asyncio.Future[Any]:
+        """Send a command. If a tagged one is answered after its caller has gone, `undo(reply)` may name another."""
+        future, now, tag = self.loop.create_future(), now_s(), 0
+        if self._mode.is_tagged:
+            self._last_tag = tag = self._last_tag + 1
+            arguments = [arguments[0], b"%d" % tag, *arguments[1:]]
+            future.add_done_callback(partial(self._cancel, tag))
+            if undo is not None:
+                self._undoing[tag] = undo
+        elif self._mode.blocks:
+            future.add_done_callback(self._close_if_left)
+        if is_idle := not (self._asked or self._unsent or self._tagged):
+            self._heard_at, self._request_bytes = now, 0
+        if (due := min(deadline, now + quiet_s / 2)) < self._due:
+            self._wake_at(due, now)
+        entry, request = (future, deadline, quiet_s, tag), encode(arguments)
+        if is_idle and self._is_ready and not (tag or self._mode.gathers or self._is_in_step or self.is_closed):
+            self._step(self._send_alone, entry, request)
+        else:
+            self._unsent.append((entry, request))
+            self._flush_soon()
+        return future
+
+    def retire(self) -> None:
+        """End its waits, and close it once the other commands are answered. Any thread."""
+        self._is_retired = True
+        if (stream := self._stream) is not None and (self._mode.is_tagged or self._mode.blocks or not self.load()):
+            stream.socket.end()  # its loop may never run again
+        if self.loop.is_closed():
+            self.close()
+        elif self._here[0]:
+            with suppress(RuntimeError):  # it has just been closed
+                self.loop.call_soon_threadsafe(self._step, self._close_if_retired)
+
+    def close(self, error: BaseException | None = None) -> None:
+        """Close it, and fail all its commands. It may be called repeatedly."""
+        self.is_closed = True
+        self._drop_stream()
+        error = error or ConnectionError("the connection was closed")
+        if not self.loop.is_closed():
+            for entry in (*self._tagged.values(), *self._asked):
+                fail(entry, ConnectionError(str(error)))
+            for entry, _ in self._unsent:
+                fail(entry, not_sent(error))
+        self._tagged.clear()
+        self._asked.clear()
+        self._unsent.clear()
+
+    # ----------------------------------------------------------------------------------------------------------- steps
+
+    def _step(self, step: Callable[..., None], *arguments: object) -> None:
+        if not self._here[0]:  # a forked child runs its parent's loop
+            return
+        if self.is_closed or self._is_in_step:
+            self.close()
+            return
+        self._is_in_step = True
+        try:
+            step(*arguments)
+        except (OSError, ValueError, ReplyError) as error:  # ValueError: a reply in another protocol
+            is_foreign = is_from_signal_handler(error)
+            is_broken = isinstance(error, ConnectionError) or type(error) is ValueError
+            is_stranger = is_broken and self._is_connected and not self._is_ready
+            self.close(None if is_foreign else ConnectionError(NO_MEMBER_THERE) if is_stranger else error)
+            if is_foreign:
+                raise
+        self._is_in_step = False
+
+    def _dial(self, error: OSError | None = None) -> None:
+        """Try the next target. `error` is that of the last one."""
+        while self._targets:
+            self._drop_stream()
+            try:
+                self._stream = Stream(self._targets.pop(0), self._member.tls, self._member.address[0])
+            except OSError as failure:
+                error = failure
+                continue
+            self._heard_at = now_s()
+            number = self._stream.socket.fileno()
+            self.loop.remove_reader(number)  # in a forked child, the loop may still list a socket of the parent's
+            self._watch_writable(self._stream)
+            return
+        raise error or OSError("the name has no address")
+
+    def _drop_stream(self) -> None:
+        if (stream := self._stream) is None or not self._here[0]:
+            return
+        if not self.loop.is_closed() and (number := stream.socket.fileno()) >= 0:
+            self.loop.remove_reader(number)
+            self.loop.remove_writer(number)
+        stream.socket.end()
+        stream.socket.close()
+        self._stream, self._is_writing = None, False
+
+    def _watch_writable(self, stream: Stream) -> None:
+        wanted = bool(stream.backlog) or not self._is_connected
+        if wanted and not self._is_writing:
+            self.loop.add_writer(stream.socket.fileno(), self._step, self._on_writable)
+        elif self._is_writing and not wanted:
+            self.loop.remove_writer(stream.socket.fileno())
+        self._is_writing = wanted
+
+    def _on_writable(self) -> None:
+        assert self._stream is not None
+        self._heard_at = now_s()
+        if self._is_connected:
+            self._stream.drain()
+        else:
+            try:
+                self._stream.begin()
+            except OSError as error:
+                self._dial(error)
+                return
+            self._is_connected = True
+            self.loop.add_reader(self._stream.socket.fileno(), self._step, self._receive)
+        self._flush()
+
+    def _send_alone(self, entry: Entry, request: bytes) -> None:
+        assert self._stream is not None
+        self._asked.append(entry)
+        self._request_bytes = len(request)
+        self._stream.write(request)
+        if self._stream.backlog:
+            self._watch_writable(self._stream)
+
+    def _flush_soon(self) -> None:
+        if not self._is_flushing:
+            self.loop.call_soon(self._step, self._flush)
+            self._is_flushing = True
+
+    def _flush(self) -> None:
+        """Commands stay in `_unsent` while the socket takes nothing, so that they can still be dropped."""
+        self._is_flushing = False
+        if (stream := self._stream) is None:
+            self._dial()
+            return
+        if self._is_ready:
+            while self._unsent and not stream.backlog:
+                if batch := self._next_batch():
+                    stream.write(batch)
+        elif self._is_connected and stream.is_secure and not self._has_greeted:
+            self._has_greeted = True
+            stream.write(encode(greeting(self._member.password)))
+        if stream.backlog or self._is_writing:
+            self._watch_writable(stream)
+
+    def _next_batch(self) -> bytes:
+        unsent, requests, size = self._unsent, [], 0
+        while unsent and size < BATCH_BYTES:
+            entry, request = unsent[0]
+            if entry[0].done():
+                self._undoing.pop(entry[3], None)
+            else:
+                self._asked.append(entry)
+                if entry[3]:
+                    self._tagged[entry[3]] = entry
+                requests.append(request)
+                size += len(request)
+            unsent.popleft()
+        self._request_bytes = max(size, self._request_bytes)
+        return b"".join(requests)
+
+    def _receive(self) -> None:
+        assert self._stream is not None
+        if (data := self._stream.read()) is None:
+            return
+        self._heard_at, was_ready, asked = now_s(), self._is_ready, self._asked
+        for reply in self._replies.feed(data):
+            if type(reply) is Push:
+                self._end_wait(*reply)
+            elif asked:
+                future, _, _, tag = asked[0]
+                if not tag:
+                    settle(future, reply)
+                elif type(reply) is ReplyError:
+                    self._end_wait(tag, reply)
+                asked.popleft()
+            elif self._is_ready:
+                raise ConnectionError("the member has sent a reply to no command")
+            elif type(reply) is ReplyError:
+                raise reply
+            else:
+                self._is_ready = True
+        if not was_ready or self._stream.backlog:
+            self._flush()
+        if self._is_retired:
+            self._close_if_retired()
+
+    # ----------------------------------------------------------------------------------------------------------- waits
+
+    def _end_wait(self, tag: int, reply: Any) -> None:
+        if (entry := self._tagged.get(tag)) is None:  # a beat
+            return
+        undo = self._undoing.pop(tag, None)
+        if entry[0].done() and undo is not None and (command := undo(reply)) is not None:
+            self._tell(command)
+        settle(entry[0], reply)
+        del self._tagged[tag]
+
+    def _cancel(self, tag: int, _: object) -> None:
+        if tag in self._tagged:
+            self._tell([b"TENURE.CANCEL", b"%d" % tag])
+
+    def _tell(self, arguments: Sequence[bytes]) -> None:
+        """Send a command whose reply nobody awaits."""
+        future = self.loop.create_future()
+        future.add_done_callback(asyncio.Future.exception)
+        self._unsent.append(((future, math.inf, QUIET_S, 0), encode(arguments)))
+        self._flush_soon()
+
+    def _close_if_left(self, future: asyncio.Future[Any]) -> None:
+        """Only the end of its connection withdraws a command that blocks."""
+        if self._asked and self._asked[0][0] is future:
+            self.close()
+
+    def _close_if_retired(self) -> None:
+        if self._mode.is_tagged or self._mode.blocks or not self._live():
+            self.close()
+
+    # ------------------------------------------------------------------------------------------------------------ time
+
+    def _wake_at(self, due: float, now: float) -> None:
+        """Earlier timers are not cancelled: a reference to one would keep the link alive after its loop."""
+        self.loop.call_later(max(due - now, 0.0), self._tick, due)
+        self._due = due
+
+    def _tick(self, due: float) -> None:
+        if due != self._due or not self._here[0] or (self.is_closed and not self.load()):
+            return
+        now = now_s()
+        if self._is_connected:
+            self._step(self._receive)  # a loop that was blocked has not looked yet
+        try:
+            self._step(self._check, now)
+        finally:
+            live = self._live()
+            due = min([now + (STEP_S if self.load() else IDLE_S), *(min(one[1], now + one[2] / 2) for one in live)])
+            if not self.is_closed:
+                self._wake_at(max(due, now + SHORTEST_STEP_S), now)
+
+    def _live(self) -> list[Entry]:
+        entries = (*self._asked, *self._tagged.values(), *(entry for entry, _ in self._unsent))
+        return [entry for entry in entries if not entry[0].done()]
+
+    def _check(self, now: float) -> None:
+        quiet_s = min((entry[2] for entry in self._live()), default=QUIET_S)
+        for entry, _ in self._unsent:
+            if entry[1] <= now:
+                fail(entry, not_sent(TimeoutError("timed out")))
+        for entry in self._live():
+            if entry[1] <= now:
+                fail(entry, TimeoutError("timed out"))
+        if self._is_retired:
+            self._close_if_retired()
+        if not self.load():
+            if now - self._heard_at >= IDLE_S:
+                self.close()
+        elif not self._is_connected:
+            if now - self._heard_at >= self._member.dial_limit_s(quiet_s):
+                self._dial(TimeoutError("timed out"))
+        elif self._doubts and self._is_ready and self._tagged:
+            self._check_beats(now, quiet_s)
+        elif self._doubts:
+            size = math.inf if self._mode.blocks and self._is_ready else self._request_bytes
+            self._member.check_silence(self._heard_at, quiet_s, size)
+
+    def _check_beats(self, now: float, quiet_s: float) -> None:
+        """If the address serves and beats stay away, it leads to another member by now, as a load balancer's does."""
+        member = self._member
+        if is_silent := now - self._heard_at >= (quiet_s if self._asked else BEAT_S):
+            member.doubt(member, quiet_s)
+        self._missed_at = min(self._missed_at, now) if member.served_at > self._heard_at + BEAT_S else math.inf
+        if now - self._missed_at >= BEAT_S:
+            member.left_at = now
+        if is_silent and member.left_at > self._heard_at:
+            raise TimeoutError(SILENT)
+
+
+def settle(future: asyncio.Future[Any], reply: Any) -> None:
+    if future.done():
+        return
+    if type(reply) is ReplyError:
+        future.set_exception(reply)
+    else:
+        future.set_result(reply)
+
+
+def fail(entry: Entry, error: Exception) -> None:
+    if not entry[0].done():
+        entry[0].set_exception(error)
+
+
+def not_sent(cause: BaseException) -> NotSentError:
+    error = NotSentError()
+    error.__cause__ = cause
+    return error

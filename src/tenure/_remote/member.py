@@ -1,0 +1,82 @@
+"""`Member`: one address of a group, and what a client has learned about it. Any thread, without a lock.
+
+Silence does not tell a stopped member from a slow one. So a client that hears nothing only *doubts* its member, and
+`Route` finds out. The client leaves once another member has answered what this one has not.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable
+
+__all__ = ["DIAL_S", "QUIET_S", "STEP_S", "Member", "NotSentError", "quiet_limit_s"]
+
+DIAL_S = 2.0
+QUIET_S = 0.5  # the longest silence that raises no doubt
+# How often a wait wakes up. Timeouts ignore a suspend, and a signal need not interrupt the system call.
+STEP_S = 0.25
+# A member answers every command that does not wait within five seconds, if only with an error. After that the
+# connection is dead, even if its address serves, as behind a load balancer.
+DEAD_S = 6.0
+SLOWEST_BYTES_PER_S = 100_000  # a request may still be on its way from the kernel's buffer
+SILENT = "the member does not answer"
+
+
+class NotSentError(Exception):
+    """No byte of the request has left. The cause says why."""
+
+
+def quiet_limit_s(timeout_s: float) -> float:
+    """Return the silence after which a call with this timeout doubts its member. It can leave after half the time."""
+    return QUIET_S if timeout_s > 5 * QUIET_S else max(timeout_s / 5, 0.01)
+
+
+class Member:
+    """The instants are those of `now_s`.
+
+    Attributes:
+        doubt: has the route find out whether it serves. It takes the seconds that the member gets for that.
+        served_at: when it last answered such a probe.
+        left_at: when it was last found silent. Connections that have heard nothing since then are given up.
+        probed_until: no further probe begins before this.
+        old_until: until then it counts as a member of an earlier release, which has no tagged waits.
+    """
+
+    def __init__(
+        self,
+        address: tuple[str, int],
+        password: str | None,
+        tls: ssl.SSLContext | None,
+        doubt: Callable[[Member, float], None],
+        *,
+        has_peers: bool,
+    ) -> None:
+        self.address = address
+        self.password = password
+        self.tls = tls
+        self.doubt = doubt
+        self.has_peers = has_peers
+        self.served_at = self.left_at = self.probed_until = self.old_until = -math.inf
+
+    def dial_limit_s(self, quiet_s: float) -> float:
+        """Return how long finding and reaching its machine may take."""
+        return 2 * quiet_s if self.has_peers else DIAL_S
+
+    def check_silence(self, heard_at: float, quiet_s: float, request_bytes: float) -> None:
+        """Raise `TimeoutError` if a client should leave that has heard nothing since `heard_at`.
+
+        `request_bytes` is infinite for a request that may wait.
+        """
+        silent_s = now_s() - heard_at
+        if silent_s >= quiet_s and self.has_peers and self.left_at <= heard_at:
+            self.doubt(self, quiet_s)
+        if silent_s > DEAD_S + request_bytes / SLOWEST_BYTES_PER_S:
+            self.left_at = now_s()
+        if self.left_at > heard_at:
+            raise TimeoutError(SILENT)

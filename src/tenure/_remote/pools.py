@@ -1,0 +1,92 @@
+"""The connections that one store has in one process: `Connections` for blocking callers, and `Links` for event loops.
+
+Any thread. All state changes in single operations, so a caller may be interrupted anywhere.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import weakref
+from typing import TYPE_CHECKING, TypeAlias
+
+from tenure._remote.link import Link
+
+if TYPE_CHECKING:
+    from tenure._remote.connection import Connection
+    from tenure._remote.link import Mode
+    from tenure._remote.member import Member
+    from tenure._remote.sockets import Target
+
+__all__ = ["Connections", "Links"]
+
+Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # the id of a loop, and the number among equal links
+
+
+class Connections:
+    """A blocking caller has a connection to itself while it asks.
+
+    Attributes:
+        idle: the most recently used is the last.
+        users: the calls that have a connection or make one.
+    """
+
+    def __init__(self) -> None:
+        self.idle: list[Connection] = []
+        self.users: set[object] = set()
+
+    def take(self, member: Member) -> Connection | None:
+        """Return an idle connection to this member. Dead ones, and those to other members, are closed on the way."""
+        while self.idle:
+            try:
+                connection = self.idle.pop()
+            except IndexError:  # another thread was faster
+                break
+            if connection.member is member and connection.is_usable():
+                return connection
+            connection.close()
+        return None
+
+    def close_idle(self) -> None:
+        """Close the connections that no caller has."""
+        with contextlib.suppress(IndexError):
+            while True:
+                self.idle.pop().close()
+
+
+class Links:
+    """It refers to the links weakly: their loops own them."""
+
+    def __init__(self) -> None:
+        self._links: dict[Slot, weakref.ref[Link]] = {}
+
+    def find(self, member: Member, mode: Mode) -> Link | Slot:
+        """Return a link of the running loop that can take another command, or else the slot for a new one."""
+        loop, number = id(asyncio.get_running_loop()), 0
+        while True:
+            slot = (loop, member, mode, number)
+            if (reference := self._links.get(slot)) is None or (link := reference()) is None or not link.is_usable():
+                return slot
+            if mode.capacity is None or link.load() < mode.capacity:
+                return link
+            number += 1
+
+    def open(self, member: Member, mode: Mode, targets: list[Target]) -> Link:
+        """Like `find`, but it makes the new link."""
+        if isinstance(slot := self.find(member, mode), Link):  # another task was faster
+            return slot
+        if slot[3] == 0:
+            for other in self._all():
+                if other.loop.is_closed():  # a traceback may still refer to it
+                    other.close()
+        links, link = self._links, Link(member, targets, mode)
+        links[slot] = weakref.ref(link, lambda _: links.pop(slot, None))
+        return link
+
+    def retire(self) -> None:
+        """See `Link.retire`."""
+        for link in self._all():
+            link.retire()
+
+    def _all(self) -> list[Link]:
+        return [link for reference in self._links.copy().values() if (link := reference()) is not None]

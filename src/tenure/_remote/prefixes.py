@@ -1,0 +1,29 @@
+"""Turns the prefixes that a process watches into the few that one poll may name."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from functools import lru_cache
+
+__all__ = ["coarsened"]
+
+MAX_PREFIXES = 256  # each poll sends them all
+MAX_BYTES = 256
+
+
+@lru_cache(maxsize=4)
+def coarsened(prefixes: frozenset[bytes]) -> list[bytes]:
+    """Return prefixes that cover these. They are in order, and none begins with another."""
+    outermost = cut(sorted(prefixes), MAX_BYTES)
+    if len(outermost) <= MAX_PREFIXES:
+        return outermost
+    lengths = range(max(map(len, outermost)))
+    return cut(outermost, bisect_right(lengths, MAX_PREFIXES, key=lambda length: len(cut(outermost, length))) - 1)
+
+
+def cut(ordered: list[bytes], length: int) -> list[bytes]:
+    kept: list[bytes] = []
+    for prefix in ordered:
+        if not kept or not prefix.startswith(kept[-1]):
+            kept.append(prefix[:length])
+    return kept

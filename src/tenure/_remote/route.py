@@ -1,0 +1,164 @@
+"""`Route`: which member a client asks now, and why none answers. Any thread, without a lock.
+
+A member in doubt gets a *probe*: a linearizable read on a new connection. A member that is cut off from the others
+fails that, too. If no member passes, as during an election, every client stays and keeps its position in a queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.backend import DIAGNOSIS_KEPT_S, DIAGNOSIS_S
+from tenure._api.codec import ReplyError
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+from tenure._process.hosts import may_keep_threads
+from tenure._process.signals import is_from_signal_handler
+from tenure._remote.connection import Connection
+from tenure._remote.link import Link, Mode
+from tenure._remote.member import QUIET_S, STEP_S, Member, NotSentError
+from tenure._remote.sockets import resolve_async
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Sequence
+
+__all__ = ["Route"]
+
+PROBE = (b"DBSIZE",)
+PROBE_S = 2.0
+INFO = (b"INFO", b"replication")
+NO_LEADER_REASON = re.compile(rb"^no_leader_reason:(.*)\r$", re.MULTILINE)
+
+searches: set[asyncio.Task[None]] = set()  # those on the application's loops, which keep no task alive
+
+
+class Route:
+    """The members of one store.
+
+    Attributes:
+        current: the member that is asked now.
+    """
+
+    def __init__(self, addresses: Sequence[tuple[str, int]], password: str | None, tls: ssl.SSLContext | None) -> None:
+        self.members = [Member(one, password, tls, self._doubt, has_peers=len(addresses) > 1) for one in addresses]
+        self.current = self.members[0]
+        self._diagnosis = (0.0, "")  # until when it holds, and its text
+
+    def after(self, member: Member) -> list[Member]:
+        """Return all members in turn, with this one last."""
+        following = self.members.index(member) + 1
+        return self.members[following:] + self.members[:following]
+
+    def leave(self, member: Member) -> None:
+        """Go on to the next member, unless another caller has done so."""
+        if self.current is member:
+            self.current = self.after(member)[0]
+
+    # ---------------------------------------------------------------------------------------------------------- probes
+
+    def _doubt(self, member: Member, quiet_s: float) -> None:
+        if (now := now_s()) < member.probed_until:
+            return
+        member.probed_until = now + quiet_s + PROBE_S
+        search = partial(self._search, member, quiet_s)
+        if may_keep_threads():
+            background().start(search)
+        elif (loop := asyncio._get_running_loop()) is not None:
+            searches.add(task := loop.create_task(search()))
+            task.add_done_callback(searches.discard)
+        else:
+            with contextlib.suppress(Overdue):
+                background().run(search, quiet_s + min(quiet_s / 2, DIAGNOSIS_S))
+
+    async def _search(self, doubted: Member, quiet_s: float) -> None:
+        deadline = now_s() + quiet_s + PROBE_S
+        own = asyncio.create_task(serves(doubted, deadline))
+        probes = {own: doubted}
+        try:
+            await asyncio.wait([own], timeout=quiet_s)
+            if not (own.done() and own.result()):
+                probes |= {asyncio.create_task(serves(one, deadline)): one for one in self.after(doubted)[:-1]}
+            while probes:
+                await asyncio.wait(probes, return_when=asyncio.FIRST_COMPLETED)
+                for probe in [one for one in probes if one.done()]:
+                    member = probes.pop(probe)
+                    if probe.result():
+                        self._conclude(doubted, member)
+                        return
+        finally:
+            doubted.probed_until = now_s() + min(quiet_s, STEP_S)
+            for probe in probes:
+                probe.cancel()
+
+    def _conclude(self, doubted: Member, serving: Member) -> None:
+        serving.served_at = now_s()
+        if serving is not doubted:
+            if self.current is doubted:
+                self.current = serving
+            doubted.left_at = now_s()
+
+    # ------------------------------------------------------------------------------------------------------- diagnosis
+
+    def diagnosis(self) -> str:
+        """See `Backend`. Calls that time out together share one answer."""
+        if not background_runs_here():
+            deadline = now_s() + DIAGNOSIS_S
+            for member in self._to_diagnose():
+                try:
+                    with contextlib.closing(
+                        Connection(member.address, member.password, member.tls, deadline - now_s())
+                    ) as one:
+                        if self._note(one.ask(INFO, deadline - now_s())):
+                            break
+                except (OSError, ValueError, ReplyError) as error:
+                    if is_from_signal_handler(error):
+                        raise
+        return self._diagnosis[1]
+
+    async def diagnosis_async(self) -> str:
+        """See `diagnosis`."""
+        deadline = now_s() + DIAGNOSIS_S
+        for member in self._to_diagnose():
+            with contextlib.suppress(OSError, NotSentError, ReplyError):
+                if now_s() >= deadline or self._note(await ask_once(member, INFO, deadline)):
+                    break
+        return self._diagnosis[1]
+
+    def _to_diagnose(self) -> list[Member]:
+        """Return the members to ask: none if that was just done."""
+        if now_s() < self._diagnosis[0]:
+            return []
+        self._diagnosis = (now_s() + DIAGNOSIS_KEPT_S, "")
+        *others, current = self.after(self.current)
+        return [current, *others]
+
+    def _note(self, info: bytes) -> bool:
+        if found := NO_LEADER_REASON.search(info):
+            self._diagnosis = (now_s() + DIAGNOSIS_KEPT_S, f"; {found[1].decode(errors='replace')}")
+        return found is not None
+
+
+def background_runs_here() -> bool:
+    return asyncio._get_running_loop() is not None and background().is_current_thread()
+
+
+async def ask_once(member: Member, command: Sequence[bytes], deadline: float) -> Any:
+    """Return the reply to one command, on a connection of its own."""
+    link = Link(member, await resolve_async(member.address, deadline - now_s()), Mode(), doubts=False)
+    try:
+        return await link.ask(command, deadline, QUIET_S)
+    finally:
+        link.close()
+
+
+async def serves(member: Member, deadline: float) -> bool:
+    try:
+        await ask_once(member, PROBE, deadline)
+    except (OSError, NotSentError, ReplyError):
+        return False
+    return True

@@ -1,0 +1,112 @@
+"""What blocking and asyncio connections share before the first byte: finding an address, and the socket's options.
+
+The system's resolver has no time limit, so it runs on a thread that the caller can leave behind.
+"""
+
+from __future__ import annotations
+
+import _socket
+import asyncio
+import codecs
+import socket
+from functools import partial
+from typing import Any, TypeAlias
+
+from tenure._process.background import Overdue, background
+from tenure._process.forks import PerProcess
+from tenure._process.greenlets import unpatched
+from tenure._process.signals import is_from_signal_handler
+
+__all__ = ["Target", "resolve", "resolve_async", "set_options"]
+
+Target: TypeAlias = "tuple[int, Any]"  # a family, and an address for `connect`
+
+KEPT_S = 2.0  # a caller that has given up on a slow resolver finds its answer at the next attempt
+# Keepalives keep a firewall from forgetting an idle connection, and notice a dead machine within 30 s.
+KEEPALIVE = [
+    (getattr(socket, name), value)
+    for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
+    if hasattr(socket, name)
+]
+
+# `socket` would import this codec during the first call. A child that is forked meanwhile inherits the import's lock
+# without the thread that holds it, and hangs.
+codecs.lookup("idna")
+
+lookups: PerProcess[dict[tuple[str, int], asyncio.Task[list[Target] | OSError]]] = PerProcess(dict)
+
+
+def set_options(one: _socket.socket) -> None:
+    """Prepare a new socket."""
+    one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in KEEPALIVE:
+        one.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def resolve(address: tuple[str, int], limit_s: float) -> list[Target]:
+    """Return the targets of a host and port, or raise `OSError`."""
+    if found := numeric(address):
+        return found
+    try:
+        return checked(background().run(partial(shared_lookup, lookups.get(), address), limit_s))
+    except Overdue:
+        raise too_slow(address) from None
+    except RuntimeError as error:  # no thread can help
+        if is_from_signal_handler(error):
+            raise
+        return checked(lookup(address))
+
+
+async def resolve_async(address: tuple[str, int], limit_s: float) -> list[Target]:
+    """See `resolve`."""
+    if found := numeric(address):
+        return found
+    try:
+        return checked(await background().run_async(partial(shared_lookup, lookups.get(), address), limit_s))
+    except Overdue:
+        raise too_slow(address) from None
+
+
+def numeric(address: tuple[str, int]) -> list[Target]:
+    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+    try:
+        _socket.inet_pton(family, address[0])
+    except OSError as error:
+        if is_from_signal_handler(error):
+            raise
+        return []
+    return [(family, address)]
+
+
+def lookup(address: tuple[str, int]) -> list[Target] | OSError:
+    try:
+        found = unpatched("socket", "getaddrinfo")(*address, 0, socket.SOCK_STREAM)
+    except (OSError, UnicodeError) as error:
+        return OSError(f"the name {address[0]} cannot be resolved: {error}")
+    return [(family, target) for family, _, _, _, target in found]
+
+
+async def shared_lookup(
+    under_way: dict[tuple[str, int], asyncio.Task[list[Target] | OSError]], address: tuple[str, int]
+) -> list[Target] | OSError:
+    if (task := under_way.get(address)) is None:
+        task = under_way[address] = background().spawn(background().aside(lookup, address))
+        background().spawn(forget_later(under_way, address))
+    return await asyncio.shield(task)
+
+
+async def forget_later(under_way: dict[tuple[str, int], asyncio.Task[Any]], address: tuple[str, int]) -> None:
+    await asyncio.wait([under_way[address]])
+    await asyncio.sleep(KEPT_S)
+    del under_way[address]
+
+
+def checked(found: list[Target] | OSError) -> list[Target]:
+    if isinstance(found, OSError):
+        raise OSError(*found.args)  # a copy, since callers share it
+    return found
+
+
+def too_slow(address: tuple[str, int]) -> TimeoutError:
+    return TimeoutError(f"the name {address[0]} was not resolved in time")

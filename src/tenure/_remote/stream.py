@@ -1,0 +1,118 @@
+"""`Stream`: a socket that never blocks, with TLS if the member has it. One thread.
+
+It is made of the compiled socket and TLS over memory, so gevent's patches do not reach it.
+"""
+
+from __future__ import annotations
+
+import _socket
+import errno
+import os
+import socket
+import ssl
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from tenure._process.forks import NOWHERE, this_process
+from tenure._remote.sockets import set_options
+
+if TYPE_CHECKING:
+    from tenure._process.forks import Mark
+    from tenure._remote.sockets import Target
+
+__all__ = ["Stream"]
+
+READ_BYTES = 1 << 16
+UNDER_WAY = (0, errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR)
+
+
+class Socket(_socket.socket):
+    """An event loop that is closed drops its sockets without telling anybody. That is no cause for a warning."""
+
+    here: Mark = NOWHERE
+
+    def end(self) -> None:
+        """End the connection, also for forked children that have copies of the socket. Any thread."""
+        if self.here[0]:
+            try:  # at exit, this runs without the module's names
+                self.shutdown(2)  # both directions
+            except OSError:
+                pass
+
+    def __del__(self) -> None:
+        self.end()
+        self.close()
+
+
+class Stream:
+    """It begins to connect at once.
+
+    Attributes:
+        backlog: bytes that the socket has not taken yet.
+        is_secure: whether the handshake of TLS is over, or none is needed.
+    """
+
+    def __init__(self, target: Target, tls: ssl.SSLContext | None, host: str) -> None:
+        process = this_process()
+        self.socket = Socket(target[0])
+        self.socket.here = process.here
+        process.close_in_children(self.socket)
+        self.socket.setblocking(False)
+        set_options(self.socket)
+        self.backlog: bytes | memoryview = b""
+        self.is_secure = tls is None
+        self._tls = None
+        if tls is not None:
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        if (code := self.socket.connect_ex(target[1])) not in UNDER_WAY:
+            raise OSError(code, os.strerror(code))
+
+    def begin(self) -> None:
+        """Call this once the socket is writable. Raises `OSError` if it has not connected."""
+        if code := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            raise OSError(code, os.strerror(code))
+        if self._tls is not None:
+            self._decrypt(self._tls)
+
+    def write(self, data: bytes) -> None:
+        """Send the bytes, or keep them in the backlog."""
+        if self._tls is not None:
+            self._tls.write(data)
+            data = self._outgoing.read()
+        self.backlog = bytes(self.backlog) + data if self.backlog else data
+        self.drain()
+
+    def drain(self) -> None:
+        """Send as much of the backlog as the socket takes."""
+        try:
+            sent = self.socket.send(self.backlog)
+        except BlockingIOError:
+            return
+        self.backlog = b"" if sent == len(self.backlog) else memoryview(self.backlog)[sent:]
+
+    def read(self) -> bytes | None:
+        """Return the next bytes, which may be none during a record of TLS. None: nothing has arrived."""
+        try:
+            data = self.socket.recv(READ_BYTES)
+        except BlockingIOError:
+            return None
+        if not data:
+            raise ConnectionError("the connection has ended")
+        if self._tls is None:
+            return data
+        self._incoming.write(data)
+        return self._decrypt(self._tls)
+
+    def _decrypt(self, tls: ssl.SSLObject) -> bytes:
+        parts = []
+        with suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+            if not self.is_secure:
+                tls.do_handshake()
+                self.is_secure = True
+            while part := tls.read(READ_BYTES):
+                parts.append(part)
+        if self._outgoing.pending:
+            self.backlog = bytes(self.backlog) + self._outgoing.read()
+            self.drain()
+        return b"".join(parts)

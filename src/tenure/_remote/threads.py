@@ -1,0 +1,55 @@
+"""`in_thread`: runs a transaction's function for a task, since its reads block.
+
+Each call has a daemon thread that ends with it. At exit, Python waits for the threads of every `ThreadPoolExecutor`,
+and a child that was forked without Python's hooks would wait for ever for its parent's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from typing import TYPE_CHECKING, TypeVar
+from weakref import WeakValueDictionary
+
+from tenure._process.forks import PerProcess, is_uwsgi_master
+from tenure._process.waiting import Bell
+from tenure._remote.backend import has_gone
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["in_thread"]
+
+T = TypeVar("T")
+
+MAX_THREADS = 256  # for one event loop
+
+turns: PerProcess[WeakValueDictionary[int, asyncio.Semaphore]] = PerProcess(WeakValueDictionary)
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """Return what `function` returns. Once the task is cancelled, the function's next request is not sent."""
+    results: list[T] = []
+    errors: list[BaseException] = []
+    bell, is_over = Bell(), False
+
+    def carry_out() -> None:
+        has_gone.set(lambda: is_over)
+        try:
+            results.append(function())
+        except BaseException as error:  # noqa: BLE001 - the caller gets it
+            errors.append(error)
+        bell.ring()
+
+    async with turns.get().setdefault(id(asyncio.get_running_loop()), asyncio.Semaphore(MAX_THREADS)):
+        thread = threading.Thread(target=carry_out, name="tenure-connect", daemon=True)
+        try:
+            thread.start()
+            await bell.wait_for_async(lambda: results or errors)
+        finally:
+            is_over = True
+    if is_uwsgi_master():  # no thread may stay behind there
+        thread.join()
+    if errors:
+        raise errors.pop()
+    return results[0]

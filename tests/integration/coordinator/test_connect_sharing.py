@@ -1,0 +1,299 @@
+"""Tasks, waiters and watchers of `tenure.connect` share a few connections, and need no thread each."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import os
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+
+import pytest
+import uvloop
+from hypothesis import given
+from hypothesis import strategies as st
+from tests.integration.coordinator.gateway import Gateway
+from tests.integration.sharing.workers import until
+from tests.slowness import took_less
+
+import tenure
+from tenure._remote.prefixes import MAX_PREFIXES, coarsened
+from tenure._remote.protocol import Push, Replies
+from tenure._store import locks
+from tenure.errors import Timeout, Unauthorized
+
+
+@pytest.fixture
+def member(tmp_path):
+    with tenure.open(tmp_path, redis="127.0.0.1:0") as store:
+        store["k"] = b"v"
+        yield store
+
+
+@pytest.fixture
+def client(member):
+    with tenure.connect(member.engine.redis_address, timeout=30) as connected:
+        yield connected
+
+
+@pytest.fixture
+def gateway(member):
+    with Gateway(member.engine.redis_address) as made:
+        yield made
+
+
+def waiting(member):
+    return member.engine._core.gauges()["waiting"]
+
+
+def clients(member):
+    """The number of connections to the member, without the one that asks."""
+    with tenure.connect(member.engine.redis_address) as asking:
+        return asking._backend.query([b"CLIENT", b"LIST"], None).count(b"\n") - 1
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+def test_tasks_share_the_sockets_of_their_loop_which_takes_them_along(member, client, run):
+    async def use(turn):
+        threads = threading.active_count()
+        counts = await asyncio.gather(*(client.aio.increment(f"n{number}", number) for number in range(1500)))
+        assert counts == [number * turn for number in range(1500)]
+        values = await asyncio.gather(*(client.aio.get(f"n{number}") for number in range(1500)))
+        assert values == [b"%d" % count for count in counts]
+        assert threading.active_count() <= threads
+        assert clients(member) <= 4  # those of the last loop may not have been noticed yet
+
+    gc.disable()
+    try:
+        for turn in (1, 2, 3):
+            run(use(turn))
+        until(lambda: clients(member) == 0)
+    finally:
+        gc.enable()
+
+
+def test_a_cancelled_call_takes_no_reply_from_the_next(member, client):
+    member.set_many({f"{number}": b"%d" % number for number in range(200)})
+
+    async def use():
+        await client.aio.get("k")
+        tasks = [asyncio.create_task(client.aio.get(f"{number}")) for number in range(200)]
+        for some in (tasks[::4], tasks[2::4]):  # before and after they have left
+            await asyncio.sleep(0)
+            for task in some:
+                task.cancel()
+        assert await asyncio.gather(*tasks[1::2]) == [b"%d" % number for number in range(1, 200, 2)]
+
+    asyncio.run(use())
+
+
+def test_a_store_that_is_closed_or_forgotten_leaves_no_socket_in_a_loop(member):
+    async def use():
+        for closes in (True, False):
+            store = tenure.connect(member.engine.redis_address)
+            assert await store.aio.get("k") == b"v"
+            if closes:
+                store.close()
+            del store
+            gc.collect()
+            await asyncio.to_thread(until, lambda: clients(member) == 0)
+
+    asyncio.run(use())
+
+
+def test_a_listing_needs_no_thread(member, client):
+    pairs = [(b"n/%04d" % number, b"%d" % number) for number in range(2500)]
+    member.set_many(dict(pairs))
+
+    async def listed(**options):
+        return [pair async for pair in client.aio.items("n/", **options)]
+
+    assert asyncio.run(listed()) == pairs
+    assert asyncio.run(listed(reverse=True, limit=1200)) == pairs[::-1][:1200]
+    assert asyncio.run(listed(start="n/0007", stop="n/0010")) == pairs[7:10]
+    assert asyncio.run(listed(limit=0)) == []
+
+
+def test_a_wrong_password_is_reported_to_a_task(tmp_path):
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", redis_password="right") as member,
+        tenure.connect(member.engine.redis_address, password="wrong") as client,
+        pytest.raises(Unauthorized),
+    ):
+        asyncio.run(client.aio.get("k"))
+
+
+def test_waiting_tasks_keep_their_order_and_delay_no_other_lock(member, client):
+    order = []
+
+    async def take(name, number):
+        async with client.aio.lock(name):
+            order.append(number)
+
+    async def use():
+        with member.lock("popular"):
+            tasks = [asyncio.create_task(take("popular", number)) for number in range(1000)]
+            await asyncio.to_thread(until, lambda: waiting(member) == 1000)
+            await take("free", -1)
+            assert clients(member) <= 5
+            for task in tasks[50:]:
+                task.cancel()
+            await asyncio.wait(tasks[50:])
+            await asyncio.to_thread(until, lambda: waiting(member) == 50)
+        await asyncio.gather(*tasks[:50])
+
+    asyncio.run(use())
+    assert order == list(range(-1, 50))
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_waiting_threads_keep_their_order(member, gateway, is_old):
+    order, name, gateway.is_old = [], "popular" * 40, is_old
+
+    def take(number):
+        with store.lock(name):
+            order.append(number)
+
+    with ThreadPoolExecutor(30) as pool, tenure.connect(gateway.address) as store:
+        with member.lock(name):
+            for number in range(30):
+                pool.submit(take, number)
+                until(lambda: waiting(member) == number + 1)  # noqa: B023
+            assert is_old or len(gateway.clients) == 2
+        pool.shutdown()
+    assert order == list(range(30))
+
+
+def test_a_free_lock_takes_two_commands_on_the_callers_connection(gateway):
+    with tenure.connect(gateway.address) as store, store.lock("free"):
+        pass
+    assert gateway.commands == [b"HELLO", b"TENURE.TAKE", b"TENURE.CALL"]
+
+
+def test_a_lock_that_is_granted_to_a_cancelled_request_is_released(member, gateway):
+    async def use(backend):
+        await backend.send_async(locks.encode(locks.TAKE, b"other", 1, 60_000, 0), None)
+        gateway.delay_s = 0.1
+        task = asyncio.create_task(backend.send_async(locks.encode(locks.TAKE, b"late", 2, 60_000, 5000), None))
+        await asyncio.to_thread(until, lambda: member.lock("late").owner())
+        task.cancel()
+        await asyncio.wait([task])
+        if task.cancelled():  # else the reply was faster
+            await asyncio.to_thread(until, lambda: not member.lock("late").owner())
+
+    with tenure.connect(gateway.address) as store:
+        asyncio.run(use(store._backend))
+
+
+@pytest.mark.long
+def test_threads_that_wait_in_an_outage_have_few_sockets(gateway):
+    def get(_):
+        with pytest.raises(Timeout):
+            store.get("k", timeout=1)
+
+    with tenure.connect(gateway.address) as store, ThreadPoolExecutor(200) as pool:
+        gateway.is_stopped = True
+        failing = pool.map(get, range(200))
+        time.sleep(0.6)
+        assert sum(client.fileno() >= 0 for client in gateway.clients) <= 70
+        list(failing)
+        gateway.is_stopped = False
+        gateway.hang_up()
+        gateway.delay_s = 0.02
+        assert list(pool.map(store.get, ["k"] * 200)) == [b"v"] * 200
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_an_idle_watcher_asks_nothing_and_hears_a_change_at_once(member, gateway, is_old):
+    gateway.is_old = is_old
+    with tenure.connect(gateway.address) as store, contextlib.closing(store.watch("flag")) as watching:
+        member["flag"] = b"1"
+        assert next(watching).value == b"1"
+        time.sleep(0.1)
+        before = len(gateway.commands)
+        for number in range(20):
+            member["unrelated"] = b"%d" % number
+            time.sleep(0.01)
+        assert is_old or len(gateway.commands) <= before + 1
+        member["flag"] = b"2"
+        began = time.monotonic()
+        assert next(watching).value == b"2"
+        took_less(time.monotonic() - began, 0.1)
+
+
+FORKED = """
+import asyncio, os, sys
+import tenure
+
+def sockets():
+    return {os.readlink(entry.path) for entry in os.scandir("/proc/self/fd")}
+
+store, loop = tenure.connect(sys.argv[1]), asyncio.new_event_loop()
+before = sockets()
+assert loop.run_until_complete(store.aio.increment("n")) == 1
+ours = {one for one in sockets() - before if one.startswith("socket")}
+if os.fork() == 0:
+    assert asyncio.run(store.aio.increment("n")) == 2
+    os._exit(bool(ours & sockets()))
+assert os.wait()[1] == 0
+assert loop.run_until_complete(store.aio.increment("n")) == 3
+assert len(ours) == 1 and ours <= sockets()
+loop.close()
+assert not ours & sockets()
+"""
+PATCHED = """
+from gevent import monkey
+monkey.patch_all()
+import sys, time, gevent, tenure
+
+def take(number):
+    with store.lock("popular", ttl=1) as lock:
+        if number == 0:
+            gevent.sleep(0.1)
+            end = time.monotonic() + 1.2
+            while time.monotonic() < end:  # the hub does not run
+                pass
+        assert not lock.lost.is_set()
+        return store.increment("n")
+
+with tenure.connect(sys.argv[1].replace("127.0.0.1", "localhost")) as store:
+    assert sorted(one.get() for one in [gevent.spawn(take, number) for number in range(20)]) == list(range(1, 21))
+"""
+
+
+@pytest.mark.parametrize("program", [FORKED, pytest.param(PATCHED, marks=pytest.mark.long)], ids=["fork", "gevent"])
+def test_in_other_hosts(member, program):
+    command = [sys.executable, "-W", "error::ResourceWarning", "-c", program, member.engine.redis_address]
+    done = subprocess.run(command, capture_output=True, text=True, env=os.environ, timeout=50, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+@given(st.lists(st.integers(0, 90), max_size=12))
+def test_replies_may_arrive_in_any_pieces(cuts):
+    data = b"*3\r\n$4\r\na\r\nb\r\n*2\r\n_\r\n*0\r\n:-7\r\n>2\r\n:1\r\n*1\r\n_\r\n"
+    data += b"$0\r\n\r\n=6\r\ntxt:hi\r\n%1\r\n+a\r\n$-1\r\n_\r\n"
+    parser, ends = Replies(), [0, *sorted(cuts), len(data)]
+    replies = [reply for at, end in pairwise(ends) for reply in parser.feed(data[at:end])]
+    assert replies == [[b"a\r\nb", [None, []], -7], [1, [None]], b"", b"hi", [b"a", None], None]
+    assert [type(reply) is Push for reply in replies] == [False, True, False, False, False, False]
+
+
+@pytest.mark.parametrize(
+    "prefixes",
+    [
+        {b"a", b"ab", b"b" * 300, b"b" * 301 + b"c"},
+        {b"room:%d:" % number for number in range(5000)},
+        {bytes([first, second]) for first in range(256) for second in (0, 1)},
+    ],
+)
+def test_a_poll_names_few_prefixes_that_cover_all(prefixes):
+    few = coarsened(frozenset(prefixes))
+    assert few == sorted(few)
+    assert len(few) <= MAX_PREFIXES
+    assert all(0 < len(one) <= 256 for one in few)
+    assert all(sum(map(prefix.startswith, few)) == 1 for prefix in prefixes)
