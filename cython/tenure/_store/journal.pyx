@@ -7,7 +7,7 @@ from libcpp.atomic cimport (
 )
 
 from tenure._core.wakeup cimport wakeup_notify
-from tenure._store.journal_summary cimport SUMMARY_BYTES, summarise
+from tenure._store.journal_summary cimport SUMMARY_BYTES, atomic_write_bytes, summarise
 
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
@@ -21,6 +21,7 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
 
 cdef enum:
     HEAD_WORDS = 3
+    LARGEST_WORDS = JOURNAL_WORDS // 2      # of a record
 
 
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
@@ -60,22 +61,39 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
     journal_announce(j, version)
 
 
-cdef void add_summary(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
-    cdef char* summary = <char*>malloc(SUMMARY_BYTES)
-    size = 0 if summary == NULL else summarise(entry, size, summary)
-    if size:
-        journal_add(j, before, behind, summary, size)
-    else:
-        journal_restart(j, behind)
-    free(summary)
-
-
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    if words_of(size) <= LARGEST_WORDS:
+        add_record(j, before, behind, entry, size)
+    elif not add_in_parts(j, before, behind, entry, size):
+        journal_restart(j, behind)
+
+
+cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    """Add each atomic write by itself, so that a small one is not lost for having shared its entry with a large one."""
+    cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
+    cdef const char* at = entry + 1
+    cdef uint64_t room = LARGEST_WORDS, part_size, effects_size
+    while part != NULL and at < entry + size and version < behind:
+        effects_size = atomic_write_bytes(at, entry + size)
+        if effects_size and words_of(1 + effects_size) <= room:
+            part_size = 1 + effects_size
+            part[0] = entry[0]
+            memcpy(part + 1, at, effects_size)
+            room -= words_of(part_size)
+        else:
+            part_size = summarise(at, effects_size, part) if effects_size else 0
+        if part_size == 0:
+            break
+        add_record(j, version, version + 1, part, part_size)
+        version += 1
+        at += effects_size
+    free(part)
+    return version == behind
+
+
+cdef void add_record(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
     cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
     cdef uint64_t end = at + words_of(size), i, word
-    if words_of(size) > JOURNAL_WORDS // 2:
-        add_summary(j, before, behind, entry, size)
-        return
     if end - oldest > JOURNAL_WORDS:
         while end - oldest > JOURNAL_WORDS:
             oldest += words_of(journal_word(j, oldest + 2))

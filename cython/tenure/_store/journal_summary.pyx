@@ -1,4 +1,4 @@
-"""Writes and reads the summaries of large entries. Pure."""
+"""Writes and reads the summaries of large atomic writes. Pure."""
 
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
@@ -40,7 +40,7 @@ cdef void add(Writer* w, uint32_t database, Key key) noexcept nogil:
 
 
 cdef bint add_all(Writer* w, Reader r) noexcept nogil:
-    """False: no list of keys describes the entry."""
+    """False: no list of keys describes the effects."""
     cdef Change c
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE
@@ -55,14 +55,29 @@ cdef bint add_all(Writer* w, Reader r) noexcept nogil:
     return True
 
 
-cdef uint64_t summarise(const char* entry, uint64_t size, char* into) noexcept nogil:
+cdef uint64_t atomic_write_bytes(const char* at, const char* end) noexcept nogil:
+    cdef Reader r = Reader(at, end, False)
+    cdef const char* last = at
+    cdef Change c
+    memset(&c, 0, sizeof(c))
+    while r.at < r.end:
+        take_change(&r, &c)
+        if r.bad:
+            return 0
+        if c.kind == EFFECT_ATOMIC_WRITE and last != at:
+            break
+        last = r.at
+    return <uint64_t>(last - at)
+
+
+cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil:
     cdef uint32_t length = LONGEST
     cdef Writer w
     while length:
         memset(&w, 0, sizeof(w))
         w.into, w.size, w.length = into, 2, length
         into[0], into[1] = <char>SUMMARY, <char>length
-        if not add_all(&w, Reader(entry + 1, entry + size, False)):
+        if not add_all(&w, Reader(effects, effects + size, False)):
             return 0
         if not w.full:
             return w.size

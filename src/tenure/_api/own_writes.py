@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
 
-__all__ = ["Follower", "followers", "show", "show_async"]
+__all__ = ["Follower", "add", "followers", "remove", "show", "show_async"]
 
 WAIT_S = 1.0  # the write has succeeded, so it does not wait for long, and raises nothing
 
@@ -24,12 +24,26 @@ WAIT_S = 1.0  # the write has succeeded, so it does not wait for long, and raise
 class Follower(Protocol):
     """A settings object."""
 
+    prefix: bytes
+
     def follows(self, key: bytes) -> bool: ...
     def refresh(self, limit_s: float) -> bool: ...
     async def refresh_async(self, limit_s: float) -> bool: ...
 
 
-followers: dict[Follower, None] = {}  # of all stores, since two of them may be ways to one group
+followers: dict[bytes, set[Follower]] = {}  # by prefix; of all stores, since two of them may be ways to one group
+lengths: set[int] = set()  # of the prefixes
+
+
+def add(follower: Follower) -> None:
+    """Have writes wait for a settings object. Any thread."""
+    lengths.add(len(follower.prefix))
+    followers.setdefault(follower.prefix, set()).add(follower)
+
+
+def remove(follower: Follower) -> None:
+    """The reverse of `add`. The prefix stays, since another thread may be adding to it."""
+    followers.get(follower.prefix, set()).discard(follower)
 
 
 def show(keys: Iterable[Key], deadline: float | None) -> None:
@@ -46,6 +60,11 @@ async def show_async(keys: Iterable[Key], deadline: float | None) -> None:
         await follower.refresh_async(deadline - now_s())
 
 
-def concerned(keys: Iterable[Key]) -> list[Follower]:
-    names = list(map(key_bytes, keys))
-    return [follower for follower in followers.copy() if any(map(follower.follows, names))]
+def concerned(keys: Iterable[Key]) -> set[Follower]:
+    found: set[Follower] = set()
+    known = tuple(lengths.copy())
+    for key in map(key_bytes, keys):
+        for length in known:
+            if same := followers.get(key[:length]):
+                found.update(follower for follower in same.copy() if follower.follows(key))
+    return found

@@ -7,6 +7,7 @@ has returned. PLACES is how many of them are chosen for each call; 0: all.
 """
 
 import asyncio
+import collections
 import contextlib
 import copy
 import dataclasses
@@ -21,6 +22,7 @@ import threading
 import traceback
 
 LIMIT_S = 20
+VISITS = 2  # of one instruction in one call: taking a lock and giving it back pass the same ones
 Flags = dataclasses.make_dataclass("Flags", [("number", int, 0)])
 numbers = itertools.count(1)
 
@@ -142,16 +144,17 @@ class Disturbed(KeyboardInterrupt):
     """asyncio treats it as Ctrl-C."""
 
 
-def disturb(call, place, action):
-    """Make the call, and do `action` at a place. Returns the number of places that were passed."""
-    passed = 0
+def disturb(call, wanted, action):
+    """Make the call, and do `action` at the place `wanted`. Returns all places that were passed."""
+    visits, passed = collections.Counter(), []
 
     def profile(frame, event, argument):
-        nonlocal passed
         if event in ("call", "c_return") and is_ours(frame):
-            passed += 1
-            if passed == place:
-                action()
+            visits[instruction := (frame.f_code.co_qualname, frame.f_lineno, frame.f_lasti)] += 1
+            if visits[instruction] <= VISITS:
+                passed.append(place := (*instruction, visits[instruction]))
+                if place == wanted:
+                    action()
 
     with contextlib.suppress(Disturbed):
         try:
@@ -171,46 +174,52 @@ def is_ours(frame):
     return False
 
 
+def interrupt():
+    raise Disturbed
+
+
+def try_places(store, name, disturbance, choose):
+    """Returns how many places were tried."""
+    call, children = getattr(Calls(store), name), []
+    actions = {
+        "interrupt": interrupt,
+        "collect": gc.collect,
+        "nest": lambda: call(nested=True),
+        "fork": lambda: fork(call, children),
+    }
+    call(nested=False)
+    places = choose(disturb(call, None, None))
+    for place in places:
+        print(name, place, flush=True)
+        faulthandler.dump_traceback_later(4 * LIMIT_S, exit=True)
+        if disturbance == "collect":
+            gc.freeze()  # so that a collection takes no time
+            leave_garbage(store)
+        disturb(call, place, actions[disturbance])
+        gc.collect(2 if disturbance == "collect" else 0)  # a task that was interrupted is part of a cycle, too
+        call(nested=False)
+        in_another_thread(call)
+        while children:
+            assert os.waitpid(children.pop(), 0)[1] == 0, "the call does not work in the child"
+    return len(places)
+
+
 def main(way, disturbance, directory, address, seed, most):
     import concurrent.futures.thread  # noqa: F401 - the standard library keeps its hooks
 
     os.register_at_fork = lambda **hooks: None  # tenure must notice a fork without them
     import tenure
 
-    store = tenure.connect(address) if way == "connect" else tenure.open(directory, shared=way == "shared")
+    def choose(places):
+        return chance.sample(places, min(int(most), len(places))) if int(most) else places
+
     logging.getLogger("tenure").setLevel(logging.ERROR)
     sys.unraisablehook = lambda raised: isinstance(raised.exc_value, Disturbed) or sys.__unraisablehook__(raised)
-    calls, chance, children, count = Calls(store), random.Random(seed), [], 0
-    gc.freeze()
+    chance, count = random.Random(seed), 0
     gc.disable()
-
-    def interrupt():
-        raise Disturbed
-
     for name in [name for name in vars(Calls) if name != "name" and not name.startswith("_")]:
-        call = getattr(calls, name)
-        actions = {
-            "interrupt": interrupt,
-            "collect": gc.collect,
-            "nest": lambda call=call: call(nested=True),
-            "fork": lambda call=call: fork(call, children),
-        }
-        call(nested=False)
-        places = range(1, disturb(call, 0, None) + 1)
-        for place in chance.sample(places, min(int(most), len(places))) if int(most) else places:
-            print(name, place, flush=True)
-            faulthandler.dump_traceback_later(4 * LIMIT_S, exit=True)
-            if disturbance == "collect":
-                leave_garbage(store)
-            disturb(call, place, actions[disturbance])
-            if disturbance == "collect" or name == "with_asyncio":  # a task that was interrupted is part of a cycle
-                gc.collect()
-            call(nested=False)
-            in_another_thread(call)
-            while children:
-                assert os.waitpid(children.pop(), 0)[1] == 0, "the call does not work in the child"
-            count += 1
-    store.close()
+        with tenure.connect(address) if way == "connect" else tenure.open(directory, shared=way == "shared") as store:
+            count += try_places(store, name, disturbance, choose)
     print("places:", count)
 
 

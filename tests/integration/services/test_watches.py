@@ -111,3 +111,19 @@ def test_a_forked_child_continues_a_watch(addresses):
         assert [next(changes).key, next(changes).key] == [b"a/2", b"a/3"]
     """
     run_program(addresses, program)
+
+
+@pytest.mark.long
+def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(store):
+    def write_large():
+        for _ in range(12):
+            store["large"] = bytes(3 << 20)
+
+    with store.watch("small") as changes, ThreadPoolExecutor(4) as pool:
+        large = pool.submit(write_large)
+        count = 0
+        while not large.done():
+            list(pool.map(store.increment, ["small"] * 6))
+            assert [changes.next(30).json for _ in range(6)] == list(range(count + 1, count + 7))
+            count += 6
+        large.result()

@@ -211,3 +211,12 @@ def test_a_watcher_of_prefixes_passes_over_the_keys_between_them(group):
     group.write(b"SET", b"b", b"")
     assert [key for key, _ in seen(watcher)] == [b"a1", b"c/12"]
     assert watcher.place[0] == group.machine.version
+
+
+def test_a_small_write_is_not_lost_for_sharing_its_entry_with_a_large_one(group):
+    watcher = Watcher(group.machine, 0, first=b"m/", end=b"m0")
+    for key, value in ((b"m/first", b"1"), (b"large", bytes(3 << 20)), (b"m/last", b"2")):
+        group.host.evaluate(encode((b"SET", key, value)), FIRST_MS)
+    assert group.host.log()
+    group.host.commit()
+    assert [(one[0], one[2]) for one in watcher.take()] == [(1, b"m/first"), (3, b"m/last")]

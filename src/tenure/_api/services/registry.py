@@ -98,11 +98,11 @@ class Services:
     def _add(self, name: tuple[bytes, int, bool], feed: LiveSettings, stored: Stored) -> LiveSettings:
         self._outage_until = 0.0 if stored.outage is None else now_s() + START_S
         feed.begin(stored)
-        own_writes.followers[feed] = None  # first, so that an interrupted caller leaves no feed without it
+        own_writes.add(feed)  # first, so that an interrupted caller leaves no feed without it
         if (first := self._feeds.setdefault(name, feed)) is feed:
             feed.start()
         else:
-            del own_writes.followers[feed]
+            own_writes.remove(feed)
         return first
 
     def begin_in_worker(self) -> None:
@@ -148,7 +148,7 @@ class Services:
             self.finish_runs(timeout_s)
             self.send_counts(timeout_s)
             for feed in self._feeds.copy().values():
-                own_writes.followers.pop(feed, None)
+                own_writes.remove(feed)
 
 
 def for_all(step: Callable[[Services], object]) -> None:

@@ -86,6 +86,7 @@ class LiveSettings:
     """Any thread, unless noted.
 
     Attributes:
+        prefix: the beginning of its keys.
         proxy: what `store.settings` returns.
         current: the newest instance.
         here: the mark of the process in which a task follows the store.
@@ -95,7 +96,7 @@ class LiveSettings:
         self, backend: Backend, prefix: bytes, model: type, serve_workers: Callable[[], object], *, strict: bool
     ) -> None:
         self._backend = backend
-        self._prefix = prefix
+        self.prefix = prefix
         self._name = prefix.decode(errors="replace")
         self._builder = Builder(model)
         self._strict = strict
@@ -208,7 +209,7 @@ class LiveSettings:
     def follows(self, key: bytes) -> bool:
         """Whether a change of this key matters."""
         names = self._builder.names
-        return key.startswith(self._prefix) and (names is None or self._field_of(key) in names)
+        return key.startswith(self.prefix) and (names is None or self._field_of(key) in names)
 
     def refresh(self, limit_s: float) -> bool:
         """Like `wait`, but it raises no error of its own."""
@@ -243,7 +244,7 @@ class LiveSettings:
                 pass
             except Exception as error:  # noqa: BLE001 - also `Closed`, with which a watch ends when a member fails
                 if self._backend.is_closed():
-                    own_writes.followers.pop(self, None)
+                    own_writes.remove(self)
                     return
                 if not isinstance(error, Timeout) or not self._is_current(follower):
                     self._report_stale(follower, str(error), unexpected=error)
@@ -255,7 +256,7 @@ class LiveSettings:
                 await asyncio.sleep(RETRY_S if isinstance(error, Timeout) else 10 * RETRY_S)
 
     async def _follow_changes(self, follower: Follower, version: int) -> None:
-        follower.subscription = subscription = Subscription(self._backend, self._prefix, (version, WHOLE))
+        follower.subscription = subscription = Subscription(self._backend, self.prefix, (version, WHOLE))
         try:
             subscription.catch_up()
             while subscription.error is None:
@@ -294,18 +295,18 @@ class LiveSettings:
         return stored.version
 
     async def _read(self, limit_s: float | None) -> Stored:
-        return self._stored(*await reads.range_async(self._backend, *span(self._prefix, None, None), limit_s))
+        return self._stored(*await reads.range_async(self._backend, *span(self.prefix, None, None), limit_s))
 
     def _own_copy(self) -> Stored | None:
         if (state := reads.state_now(self._backend, fenced=False)) is None:
             return None
-        return self._stored(dict(ReadView(state).items(*span(self._prefix, None, None))), state.version)
+        return self._stored(dict(ReadView(state).items(*span(self.prefix, None, None))), state.version)
 
     def _stored(self, pairs: Mapping[bytes, bytes], version: int) -> Stored:
         return Stored({self._field_of(key): value for key, value in pairs.items() if self.follows(key)}, version)
 
     def _field_of(self, key: bytes) -> str:
-        return key[len(self._prefix) :].decode(errors="replace")
+        return key[len(self.prefix) :].decode(errors="replace")
 
     async def _publish(self, stored: Stored, *, is_restored: bool = False) -> None:
         """Reads may end out of order, so only a restore takes the settings back to an earlier version."""
@@ -379,7 +380,7 @@ class LiveSettings:
             message = f"the settings below {self._name!r} may be out of date: {cause}"
             trace = None if isinstance(unexpected, TenureError) else unexpected
             problems.log(logger, logging.WARNING, "%s", message, exc_info=trace)
-            problems.report(self._backend, "settings_stale", self._prefix, message, lasting=True)
+            problems.report(self._backend, "settings_stale", self.prefix, message, lasting=True)
 
     def _report_current(self, follower: Follower) -> None:
         """During an outage no notice reaches the group, so one says afterwards what has happened."""
@@ -387,15 +388,15 @@ class LiveSettings:
             lasted_s, follower.stale_since = now_s() - follower.stale_since, None
             message = f"the settings below {self._name!r} are current again, after {lasted_s:.1f} s"
             problems.log(logger, logging.INFO, "%s", message)
-            problems.resolve(self._backend, "settings_stale", self._prefix)
+            problems.resolve(self._backend, "settings_stale", self.prefix)
             if lasted_s > STALE_S:
-                problems.report(self._backend, "settings_stale", self._prefix, message, lasting=False)
+                problems.report(self._backend, "settings_stale", self.prefix, message, lasting=False)
 
     def _report_errors(
         self, before: Mapping[str, str], state: State, values: Mapping[str, bytes] | None = None
     ) -> None:
         for name in before.keys() - state.errors.keys():
-            problems.resolve(self._backend, "setting_invalid", self._prefix + name.encode())
+            problems.resolve(self._backend, "setting_invalid", self.prefix + name.encode())
         for name, error in state.errors.items():
             if values is None or before.get(name) != error or values.get(name) != state.stored.values.get(name):
                 problems.log(logger, logging.ERROR, "%s", self._post_notice(name, state))
@@ -403,7 +404,7 @@ class LiveSettings:
     def _post_notice(self, name: str, state: State) -> str:
         kept = "its last valid value" if name in state.valid else "its default"
         message = f"the setting {self._name + name!r} is invalid, and its field keeps {kept}: {state.errors[name]}"
-        problems.report(self._backend, "setting_invalid", self._prefix + name.encode(), message, lasting=True)
+        problems.report(self._backend, "setting_invalid", self.prefix + name.encode(), message, lasting=True)
         return message
 
 
