@@ -26,6 +26,8 @@ from tenure._host.submissions cimport (
 from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait
 from tenure._raft.types cimport OK
 
+import threading
+
 from tenure._process.forks import this_process
 from tenure.errors import Closed, ForkedProcess, Overloaded
 
@@ -38,6 +40,7 @@ if not generation_open():
 
 cdef enum:
     WAIT_SLICE_NS = 50000000    # the main thread checks for signals this often while it waits
+    LONG_SLICE_NS = 2000000000  # other threads run no handlers, and a thousand of them would keep the GIL busy
 
 
 cdef Blob* blob_of(bytes data) except NULL:
@@ -162,10 +165,10 @@ cdef class GroupCore:
 
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
         """Wait without the GIL. Returns whether it was answered in time. On Ctrl-C, gives up the waiter and raises."""
-        cdef int64_t slice_ns
+        cdef int64_t slice_ns, step_ns = WAIT_SLICE_NS
         cdef int done
         while True:
-            slice_ns = clock_monotonic_ns() + WAIT_SLICE_NS
+            slice_ns = clock_monotonic_ns() + step_ns
             if 0 <= deadline_ns < slice_ns:
                 slice_ns = deadline_ns
             with nogil:
@@ -175,6 +178,8 @@ cdef class GroupCore:
             check_signals(waiter)
             if done == 0 and 0 <= deadline_ns <= clock_monotonic_ns():
                 return False
+            if threading.get_ident() != threading.main_thread().ident:
+                step_ns = LONG_SLICE_NS
 
     def add_dependent(self, Lease lease not None) -> int:
         """Make `lease` be withdrawn in the same step as the member's own. Returns an outcome code.
