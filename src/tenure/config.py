@@ -75,6 +75,11 @@ def as_seconds(field: str, given: Duration) -> float:
     return given
 
 
+def timeout_seconds(timeout: Duration | None) -> float | None:
+    """Return a call's `timeout` as engines and backends take it."""
+    return None if timeout is None else as_seconds("timeout", timeout)
+
+
 def check_listen_address(
     address: str, *, insecure: bool, lacking: Sequence[str] = ("protection from strangers",)
 ) -> None:
@@ -102,7 +107,7 @@ def check_listen_address(
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """The settings of one member.
+    """The settings of one member. A setting in seconds also takes a `timedelta`, and keeps it as a number.
 
     Attributes:
         tick_s: The resolution of the member's timers, in seconds. Values: 0.001 to 1.
@@ -232,6 +237,8 @@ class Config:
             if field.name.endswith("_s"):
                 if value is None and field.default is None:
                     continue
+                if isinstance(value, timedelta):
+                    object.__setattr__(self, field.name, value := value.total_seconds())
                 number = isinstance(value, int | float) and not isinstance(value, bool)
                 if not number or not 0 < value < math.inf:
                     raise refuse(field.name, f"{value!r} is not a positive number of seconds")

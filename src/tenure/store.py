@@ -9,6 +9,7 @@ import os
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._api.keyvalue import KeyValue
+from tenure.config import MAX_SECONDS, as_seconds
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._core.read_source import ReadHandle
+    from tenure.config import Duration
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.native import NativeEngine
 
@@ -63,7 +65,7 @@ class Store(KeyValue):
         """The id of the process that holds the member. In a shared store it may be another process, and may change."""
         return os.getpid()
 
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """End the store's schedules, limits and locks, and then its member or its connections. It may be repeated.
 
         The member of a shared store ends only in the process that holds it, and another process takes over.
@@ -72,11 +74,12 @@ class Store(KeyValue):
             graceful: whether scheduled runs and accepted writes may finish, and a leader hands leadership over.
             timeout: seconds for the scheduled runs, and again for the member; None: the usual limit of each.
         """
+        timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
         try:
-            self._end_services(timeout if graceful else 0)
+            self._end_services(timeout_s if graceful else 0)
         finally:
             self._end_companions()
-            self._backend.close(graceful=graceful, timeout=timeout)
+            self._backend.close(graceful=graceful, timeout=timeout_s)
 
     def _end_companions(self) -> None:
         """They end first, so that the next process to open the directory finds the admin endpoint's port free."""

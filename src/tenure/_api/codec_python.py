@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from tenure.config import Duration
+
 __all__ = [
     "UNDECIDED",
     "LeaseReads",
@@ -49,7 +51,12 @@ class LeaseReads:
         pass
 
     def get(
-        self, key: bytes | str, default: object = None, *, max_age: float | None = None, timeout: float | None = None
+        self,
+        key: bytes | str,
+        default: object = None,
+        *,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> object:
         """Return the value of `key`, or `default`."""
         value = self._get_generally(key, timeout, max_age)

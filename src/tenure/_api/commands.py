@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+from datetime import timedelta
 from numbers import Real
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -22,9 +23,11 @@ if TYPE_CHECKING:
     from tenure.config import Duration
 
 Key: TypeAlias = "bytes | str"
+Milliseconds: TypeAlias = "int | timedelta"
 Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
 
 INT64_MAX = (1 << 63) - 1
+NO_TTL = 0  # in place of milliseconds
 REQUIRED: Any = object()  # the default of `pop` when the caller gives none
 
 
@@ -33,12 +36,14 @@ def number(value: int) -> bytes:
     return b"%d" % value
 
 
-def ttl_arguments(ex: float | None, px: int | None) -> tuple[bytes, ...]:
+def ttl_arguments(ex: Duration | None, px: Milliseconds | None) -> tuple[bytes, ...]:
     """Return the arguments that set a TTL, or none for no TTL."""
-    return () if ex is None and px is None else (b"PX", number(ttl_ms(ex, px)))
+    if (ex is None and px is None) or (left_ms := ttl_ms(ex, px)) == NO_TTL:
+        return ()
+    return b"PX", number(left_ms)
 
 
-def set(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:  # noqa: A001 - as Redis calls it
+def set(key: Key, value: bytes, ex: Duration | None, px: Milliseconds | None) -> bytes:  # noqa: A001 - as Redis calls it
     """Build the request that sets a key."""
     return encode((b"SET", key_bytes(key), value_bytes(value), *ttl_arguments(ex, px)))
 
@@ -51,12 +56,14 @@ def set_many(pairs: Pairs) -> bytes:
     return encode(arguments)
 
 
-def set_if_absent(key: Key, value: bytes, ex: float | None, px: int | None) -> bytes:
+def set_if_absent(key: Key, value: bytes, ex: Duration | None, px: Milliseconds | None) -> bytes:
     """Build the request that sets a key only if it does not exist."""
     return encode((b"SET", key_bytes(key), value_bytes(value), b"NX", *ttl_arguments(ex, px)))
 
 
-def compare_and_set(key: Key, expected: bytes | None, value: bytes, ex: float | None, px: int | None) -> bytes:
+def compare_and_set(
+    key: Key, expected: bytes | None, value: bytes, ex: Duration | None, px: Milliseconds | None
+) -> bytes:
     """Build the request that sets a key only if its value is `expected`; None: only if it does not exist."""
     if expected is None:
         return set_if_absent(key, value, ex, px)
@@ -81,7 +88,7 @@ def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
     return encode(arguments)
 
 
-def increment_with_ttl(key: Key, delta: int, ex: float) -> bytes:
+def increment_with_ttl(key: Key, delta: int, ex: Duration) -> bytes:
     """Add to a number, and set its TTL if it has none yet. The answer is that of `count`."""
     return count([(key_bytes(key), checked_delta(delta), ttl_ms(ex, None))])
 
@@ -96,14 +103,18 @@ def append(key: Key, value: bytes) -> bytes:
     return encode((b"APPEND", key_bytes(key), value_bytes(value)))
 
 
-def expire(key: Key, ex: float | None, px: int | None, *, nx: bool, xx: bool, gt: bool, lt: bool) -> bytes:
-    """Build the request that sets a key's TTL."""
+def expire(
+    key: Key, ex: Duration | None, px: Milliseconds | None, *, nx: bool, xx: bool, gt: bool, lt: bool
+) -> bytes | None:
+    """Build the request that sets a key's TTL. Returns None for an infinite one, which no single request sets."""
     if (nx and (xx or gt or lt)) or (gt and lt):
         raise InvalidArgument(
             "nx cannot be combined with xx, gt or lt, and gt cannot be combined with lt", field="nx" if nx else "gt"
         )
+    if (left_ms := ttl_ms(ex, px)) == NO_TTL:
+        return None
     conditions = [word for word, wanted in ((b"NX", nx), (b"XX", xx), (b"GT", gt), (b"LT", lt)) if wanted]
-    return encode((b"PEXPIRE", key_bytes(key), number(ttl_ms(ex, px)), *conditions))
+    return encode((b"PEXPIRE", key_bytes(key), number(left_ms), *conditions))
 
 
 def persist(key: Key) -> bytes:
@@ -228,6 +239,8 @@ def as_bytes(field: str, given: object, wanted: str) -> bytes:
 
 def max_age_s(max_age: object) -> float:
     """Check the `max_age` of a read."""
+    if isinstance(max_age, timedelta):
+        max_age = max_age.total_seconds()
     if isinstance(max_age, bool) or not isinstance(max_age, Real) or not float(max_age) >= 0:
         raise InvalidArgument(f"max_age: must be a number of seconds, 0 or more, not {max_age!r}", field="max_age")
     return float(max_age)
@@ -251,15 +264,19 @@ def duration_ms(field: str, given: Duration) -> int:
     return math.ceil(given * 1000)
 
 
-def ttl_ms(ex: float | None, px: int | None) -> int:
-    """A TTL of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds."""
+def ttl_ms(ex: Duration | None, px: Milliseconds | None) -> int:
+    """A TTL of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds. Infinity is `NO_TTL`."""
     if (ex is None) == (px is None):
         raise InvalidArgument("give a TTL either in seconds (ex) or in milliseconds (px)", field="ex")
     if ex is not None:
-        return duration_ms("ex", ex)
-    if isinstance(px, bool) or not isinstance(px, int) or not 0 < px < INT64_MAX // 2:
-        raise InvalidArgument(f"px: expected whole milliseconds, above 0 and below 2**62, not {px!r}", field="px")
-    return px
+        return NO_TTL if ex == math.inf else duration_ms("ex", ex)
+    if isinstance(px, int) and not isinstance(px, bool) and 0 < px < INT64_MAX // 2:
+        return px
+    if isinstance(px, timedelta):
+        return duration_ms("px", px)
+    if px == math.inf:
+        return NO_TTL
+    raise InvalidArgument(f"px: expected whole milliseconds, above 0 and below 2**62, not {px!r}", field="px")
 
 
 def seconds(left_ms: int | None) -> float | None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from tenure._api.commands import REQUIRED, or_default
+from tenure._api.commands import REQUIRED, deadline_of, key_list, left_of, or_default, ttl_arguments
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+    from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Mapping
 
-    from tenure._api.commands import Key
+    from tenure._api.commands import Key, Milliseconds
+    from tenure.config import Duration
 
 __all__ = ["AsyncJsonValues", "JsonSnapshot", "JsonTransaction", "JsonValues", "from_json"]
 
@@ -39,41 +40,65 @@ def from_json(key: Key, value: bytes | None, default: Any = None) -> Any:
         raise InvalidArgument(f"the value of {key!r} is not JSON: {error}", reason="not_json") from None
 
 
+def is_same(one: Any, other: Any) -> bool:
+    """Whether two decoded values are equal. Unlike Python, JSON does not take `true` for 1."""
+    pairs = [(one, other)]
+    while pairs:
+        one, other = pairs.pop()
+        if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
+            pairs += ((value, other[name]) for name, value in one.items())
+        elif isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
+            pairs += zip(one, other, strict=True)
+        elif one != other or isinstance(one, bool) != isinstance(other, bool):
+            return False
+    return True
+
+
+# The results of the calls on bytes. Their classes import this module, so it cannot name them.
+
+
 class Reads(Protocol):
-    def get(self, key: Key) -> bytes | None: ...
-    def keys(self, prefix: Key) -> Iterator[bytes]: ...
-    def items(self, prefix: Key) -> Iterator[tuple[bytes, bytes]]: ...
+    def get(self, *given: Any, **named: Any) -> bytes | None: ...
+    def keys(self, *given: Any, **named: Any) -> Iterator[bytes]: ...
+    def items(self, *given: Any, **named: Any) -> Iterator[tuple[bytes, bytes]]: ...
 
 
 class Writes(Reads, Protocol):
-    def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None: ...
+    def set(self, *given: Any, **named: Any) -> None: ...
+    def delete(self, *given: Any, **named: Any) -> object: ...
     def __delitem__(self, key: Key) -> None: ...
 
 
 class Calls(Writes, Protocol):
-    def get(self, key: Key, *, max_age: float | None = None, timeout: float | None = None) -> bytes | None: ...
-    def keys(self, prefix: Key, *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]: ...
-    def items(
-        self, prefix: Key, *, max_age: float | None = None, timeout: float | None = None
-    ) -> Iterator[tuple[bytes, bytes]]: ...
-    def set(
-        self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None, timeout: float | None = None
-    ) -> None: ...
-    def set_many(self, pairs: Mapping[Key, bytes], *, timeout: float | None) -> None: ...
-    def run(self, function: Callable[[Writes], Any], *, timeout: float | None) -> Any: ...
+    def get_many(self, *given: Any, **named: Any) -> list[bytes | None]: ...
+    def exists(self, *given: Any, **named: Any) -> bool: ...
+    def ttl(self, *given: Any, **named: Any) -> float | None: ...
+    def set_many(self, *given: Any, **named: Any) -> None: ...
+    def set_if_absent(self, *given: Any, **named: Any) -> bool: ...
+    def compare_and_set(self, *given: Any, **named: Any) -> bool: ...
+    def increment(self, *given: Any, **named: Any) -> int: ...
+    def delete(self, *given: Any, **named: Any) -> int: ...
+    def run(self, *given: Any, **named: Any) -> Any: ...
+    def expire(self, *given: Any, **named: Any) -> bool: ...
+    def persist(self, *given: Any, **named: Any) -> bool: ...
 
 
 class AsyncCalls(Protocol):
-    def get(self, key: Key, *, max_age: float | None = None, timeout: float | None) -> Awaitable[bytes | None]: ...
-    def keys(self, prefix: Key, *, max_age: float | None = None, timeout: float | None) -> AsyncIterator[bytes]: ...
-    def items(
-        self, prefix: Key, *, max_age: float | None = None, timeout: float | None
-    ) -> AsyncIterator[tuple[bytes, bytes]]: ...
-    def set(
-        self, key: Key, value: bytes, *, ex: float | None, px: int | None, timeout: float | None
-    ) -> Awaitable[None]: ...
-    def set_many(self, pairs: Mapping[Key, bytes], *, timeout: float | None) -> Awaitable[None]: ...
-    def run(self, function: Callable[[Writes], Any], *, timeout: float | None) -> Awaitable[Any]: ...
+    def get(self, *given: Any, **named: Any) -> Awaitable[bytes | None]: ...
+    def get_many(self, *given: Any, **named: Any) -> Awaitable[list[bytes | None]]: ...
+    def exists(self, *given: Any, **named: Any) -> Awaitable[bool]: ...
+    def ttl(self, *given: Any, **named: Any) -> Awaitable[float | None]: ...
+    def keys(self, *given: Any, **named: Any) -> AsyncIterator[bytes]: ...
+    def items(self, *given: Any, **named: Any) -> AsyncIterator[tuple[bytes, bytes]]: ...
+    def set(self, *given: Any, **named: Any) -> Awaitable[None]: ...
+    def set_many(self, *given: Any, **named: Any) -> Awaitable[None]: ...
+    def set_if_absent(self, *given: Any, **named: Any) -> Awaitable[bool]: ...
+    def compare_and_set(self, *given: Any, **named: Any) -> Awaitable[bool]: ...
+    def increment(self, *given: Any, **named: Any) -> Awaitable[int]: ...
+    def delete(self, *given: Any, **named: Any) -> Awaitable[int]: ...
+    def run(self, *given: Any, **named: Any) -> Awaitable[Any]: ...
+    def expire(self, *given: Any, **named: Any) -> Awaitable[bool]: ...
+    def persist(self, *given: Any, **named: Any) -> Awaitable[bool]: ...
 
 
 R = TypeVar("R", bound=Reads)
@@ -94,9 +119,18 @@ class JsonSnapshot(Generic[R]):
         """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
         return self._raw.keys(prefix)
 
-    def items(self, prefix: Key = b"") -> Iterator[tuple[bytes, Any]]:
-        """The keys that begin with `prefix`, in order, with their values."""
-        return ((key, from_json(key, value)) for key, value in self._raw.items(prefix))
+    def items(
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[bytes, Any]]:
+        """The keys that begin with `prefix`, in order, with their values; see `Snapshot.items`."""
+        pairs = self._raw.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
+        return ((key, from_json(key, value)) for key, value in pairs)
 
     def __getitem__(self, key: Key) -> Any:
         value = self._raw.get(key)
@@ -110,12 +144,26 @@ class JsonSnapshot(Generic[R]):
     __iter__ = None  # otherwise Python would ask for the keys 0, 1, 2 and so on
 
 
-class JsonTransaction(JsonSnapshot[W]):
-    """The values of a transaction as JSON."""
+class JsonMapping(JsonSnapshot[W]):
+    """What the JSON values of a transaction and of a store have in common."""
 
-    def set(self, key: Key, value: Any, *, ex: float | None = None, px: int | None = None) -> None:
+    def set(self, key: Key, value: Any, *, ex: Duration | None = None, px: Milliseconds | None = None) -> None:
         """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds."""
         self._raw.set(key, to_json(value), ex=ex, px=px)
+
+    def __setitem__(self, key: Key, value: Any) -> None:
+        self.set(key, value)
+
+    def __delitem__(self, key: Key) -> None:
+        del self._raw[key]
+
+
+class JsonTransaction(JsonMapping[W]):
+    """The values of a transaction as JSON."""
+
+    def delete(self, key: Key) -> None:
+        """Delete `key` if it exists."""
+        self._raw.delete(key)
 
     def pop(self, key: Key, default: Any = REQUIRED) -> Any:
         """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
@@ -125,44 +173,136 @@ class JsonTransaction(JsonSnapshot[W]):
         del self[key]
         return value
 
-    def __setitem__(self, key: Key, value: Any) -> None:
-        self.set(key, value)
 
-    def __delitem__(self, key: Key) -> None:
-        del self._raw[key]
-
-
-class JsonValues(JsonTransaction[Calls]):
+class JsonValues(JsonMapping[Calls]):
     """The values of a store as JSON; get it as `store.json`. Each call works like the store's call of that name."""
 
-    def get(self, key: Key, default: Any = None, *, max_age: float | None = None, timeout: float | None = None) -> Any:
+    def get(
+        self, key: Key, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> Any:
         """The value of `key`, or `default` if the key does not exist."""
         return from_json(key, self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
-    def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
+    def get_many(
+        self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> list[Any]:
+        """The values of `keys`, all of the same instant; None for a key that does not exist."""
+        names = key_list(keys)
+        return list(map(from_json, names, self._raw.get_many(names, max_age=max_age, timeout=timeout)))
+
+    def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Whether `key` has a value, which may be `null`."""
+        return self._raw.exists(key, timeout=timeout)
+
+    def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
+        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        return self._raw.ttl(key, timeout=timeout)
+
+    def keys(
+        self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> Iterator[bytes]:
         """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
         return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
 
     def items(
-        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> Iterator[tuple[bytes, Any]]:
-        """The keys that begin with `prefix`, in order, with their values."""
-        pairs = self._raw.items(prefix, max_age=max_age, timeout=timeout)
+        """The keys that begin with `prefix`, in order, with their values; see `Snapshot.items`."""
+        pairs = self._raw.items(
+            prefix, start=start, stop=stop, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
+        )
         return ((key, from_json(key, value)) for key, value in pairs)
 
     def set(
-        self, key: Key, value: Any, *, ex: float | None = None, px: int | None = None, timeout: float | None = None
+        self,
+        key: Key,
+        value: Any,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds."""
         self._raw.set(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
-    def set_many(self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: float | None = None) -> None:
+    def set_many(self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: Duration | None = None) -> None:
         """Set several keys at once."""
         self._raw.set_many({key: to_json(value) for key, value in pairs.items()}, timeout=timeout)
 
-    def pop(self, key: Key, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+    def set_if_absent(
+        self,
+        key: Key,
+        value: Any,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` if it does not exist. Returns whether it was set."""
+        return self._raw.set_if_absent(key, to_json(value), ex=ex, px=px, timeout=timeout)
+
+    def compare_and_set(
+        self,
+        key: Key,
+        expected: Any,
+        value: Any,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` if it is `expected` now. Returns whether it was set.
+
+        Values are compared after decoding, so spacing and the order of fields do not matter. None matches `null` and a
+        missing key, since `get` returns None for both.
+        """
+        wanted, text, deadline = json.loads(to_json(expected)), to_json(value), deadline_of(timeout)
+        ttl_arguments(ex, px)  # a wrong TTL raises whatever the key holds
+        while is_same(from_json(key, stored := self._raw.get(key, timeout=left_of(deadline))), wanted):
+            if self._raw.compare_and_set(key, stored, text, ex=ex, px=px, timeout=left_of(deadline)):
+                return True
+        return False
+
+    def increment(
+        self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
+    ) -> int:
+        """Add `delta` to the whole number at `key`; see `KeyValue.increment`. Returns the sum."""
+        return self._raw.increment(key, delta, ex=ex, timeout=timeout)
+
+    def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
+        """Delete the keys. Returns how many existed."""
+        return self._raw.delete(*keys, timeout=timeout)
+
+    def pop(self, key: Key, default: Any = REQUIRED, *, timeout: Duration | None = None) -> Any:
         """Delete `key` and return its value. It is a transaction, so that a value that is not JSON stays."""
         return self._raw.run(lambda transaction: JsonTransaction(transaction).pop(key, default), timeout=timeout)
+
+    def expire(
+        self,
+        key: Key,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the TTL of `key`; see `KeyValue.expire`. Returns whether it was set."""
+        return self._raw.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout)
+
+    def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Remove the TTL of `key`. Returns whether it had one."""
+        return self._raw.persist(key, timeout=timeout)
 
 
 class AsyncJsonValues:
@@ -172,27 +312,47 @@ class AsyncJsonValues:
         self._raw = raw
 
     async def get(
-        self,
-        key: Key,
-        default: Any = None,
-        *,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        self, key: Key, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> Any:
         """As `JsonValues.get`."""
         return from_json(key, await self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
+    async def get_many(
+        self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> list[Any]:
+        """As `JsonValues.get_many`."""
+        names = key_list(keys)
+        return list(map(from_json, names, await self._raw.get_many(names, max_age=max_age, timeout=timeout)))
+
+    async def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """As `JsonValues.exists`."""
+        return await self._raw.exists(key, timeout=timeout)
+
+    async def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
+        """As `JsonValues.ttl`."""
+        return await self._raw.ttl(key, timeout=timeout)
+
     def keys(
-        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+        self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> AsyncIterator[bytes]:
         """As `JsonValues.keys`, for `async for`."""
         return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
 
     def items(
-        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> AsyncIterator[tuple[bytes, Any]]:
         """As `JsonValues.items`, for `async for`."""
-        pairs = self._raw.items(prefix, max_age=max_age, timeout=timeout)
+        pairs = self._raw.items(
+            prefix, start=start, stop=stop, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
+        )
         return ((key, from_json(key, value)) async for key, value in pairs)
 
     async def set(
@@ -200,17 +360,78 @@ class AsyncJsonValues:
         key: Key,
         value: Any,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """As `JsonValues.set`."""
         await self._raw.set(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
-    async def set_many(self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: float | None = None) -> None:  # noqa: ASYNC109
+    async def set_many(
+        self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: Duration | None = None
+    ) -> None:
         """As `JsonValues.set_many`."""
         await self._raw.set_many({key: to_json(value) for key, value in pairs.items()}, timeout=timeout)
 
-    async def pop(self, key: Key, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:  # noqa: ASYNC109
+    async def set_if_absent(
+        self,
+        key: Key,
+        value: Any,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """As `JsonValues.set_if_absent`."""
+        return await self._raw.set_if_absent(key, to_json(value), ex=ex, px=px, timeout=timeout)
+
+    async def compare_and_set(
+        self,
+        key: Key,
+        expected: Any,
+        value: Any,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """As `JsonValues.compare_and_set`."""
+        wanted, text, deadline = json.loads(to_json(expected)), to_json(value), deadline_of(timeout)
+        ttl_arguments(ex, px)
+        while is_same(from_json(key, stored := await self._raw.get(key, timeout=left_of(deadline))), wanted):
+            if await self._raw.compare_and_set(key, stored, text, ex=ex, px=px, timeout=left_of(deadline)):
+                return True
+        return False
+
+    async def increment(
+        self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
+    ) -> int:
+        """As `JsonValues.increment`."""
+        return await self._raw.increment(key, delta, ex=ex, timeout=timeout)
+
+    async def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
+        """As `JsonValues.delete`."""
+        return await self._raw.delete(*keys, timeout=timeout)
+
+    async def pop(self, key: Key, default: Any = REQUIRED, *, timeout: Duration | None = None) -> Any:
         """As `JsonValues.pop`."""
         return await self._raw.run(lambda transaction: JsonTransaction(transaction).pop(key, default), timeout=timeout)
+
+    async def expire(
+        self,
+        key: Key,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """As `JsonValues.expire`."""
+        return await self._raw.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout)
+
+    async def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """As `JsonValues.persist`."""
+        return await self._raw.persist(key, timeout=timeout)

@@ -20,37 +20,38 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.groups import Groups
     from tenure._api.reads import Read
+    from tenure.config import Duration
 
 __all__ = ["items", "items_async", "one", "one_async", "snapshot", "snapshot_async", "values", "values_async"]
 
 Values: TypeAlias = "list[bytes | None]"
 
 
-def one(groups: Groups, kind: Read, key: bytes, timeout_s: float | None, max_age: float | None = None) -> Any:
+def one(groups: Groups, kind: Read, key: bytes, timeout: Duration | None, max_age: Duration | None = None) -> Any:
     """Read one key. Returns None if it does not exist. Only `reads.VALUE` takes a `max_age`."""
     backend = groups.owner_of(key)
     recent = reads.recent_state(backend, max_age)
-    found = reads.read(backend, kind, [key], timeout_s) if recent is None else recent[0].get(key)
+    found = reads.read(backend, kind, [key], timeout) if recent is None else recent[0].get(key)
     if found is None:
         groups.check_key(key)
     return found
 
 
 async def one_async(
-    groups: Groups, kind: Read, key: bytes, timeout_s: float | None, max_age: float | None = None
+    groups: Groups, kind: Read, key: bytes, timeout: Duration | None, max_age: Duration | None = None
 ) -> Any:
     """See `one`."""
     backend = groups.owner_of(key)
     recent = reads.recent_state(backend, max_age)
-    found = await reads.read_async(backend, kind, [key], timeout_s) if recent is None else recent[0].get(key)
+    found = await reads.read_async(backend, kind, [key], timeout) if recent is None else recent[0].get(key)
     if found is None:
         groups.check_key(key)
     return found
 
 
-def values(groups: Groups, keys: list[bytes], timeout_s: float | None, max_age: float | None) -> Values:
+def values(groups: Groups, keys: list[bytes], timeout: Duration | None, max_age: Duration | None) -> Values:
     """Read the values of any number of keys."""
-    deadline, answers = deadline_of(timeout_s), []
+    deadline, answers = deadline_of(timeout), []
     for part in groups.split(keys):
         backend = groups.owner_of(part[0])
         recent = recent_values(backend, part, max_age)
@@ -58,9 +59,9 @@ def values(groups: Groups, keys: list[bytes], timeout_s: float | None, max_age: 
     return in_order(groups, keys, answers)
 
 
-async def values_async(groups: Groups, keys: list[bytes], timeout_s: float | None, max_age: float | None) -> Values:
+async def values_async(groups: Groups, keys: list[bytes], timeout: Duration | None, max_age: Duration | None) -> Values:
     """See `values`."""
-    deadline, answers = deadline_of(timeout_s), []
+    deadline, answers = deadline_of(timeout), []
     for part in groups.split(keys):
         backend = groups.owner_of(part[0])
         recent = recent_values(backend, part, max_age)
@@ -68,7 +69,7 @@ async def values_async(groups: Groups, keys: list[bytes], timeout_s: float | Non
     return in_order(groups, keys, answers)
 
 
-def recent_values(backend: Backend, keys: list[bytes], max_age: float | None) -> Values | None:
+def recent_values(backend: Backend, keys: list[bytes], max_age: Duration | None) -> Values | None:
     recent = reads.recent_state(backend, max_age)
     return None if recent is None else [recent[0].get(key) for key in keys]
 
@@ -89,33 +90,35 @@ def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes],
 # ------------------------------------------------------------------------------------------------ snapshots, listings
 
 
-def snapshot(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
+def snapshot(groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None) -> Snapshot:
     """Take a snapshot of one of the groups."""
-    state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout_s), 0.0)
+    state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
 
-async def snapshot_async(groups: Groups, backend: Backend, timeout_s: float | None, max_age: float | None) -> Snapshot:
+async def snapshot_async(
+    groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None
+) -> Snapshot:
     """See `snapshot`."""
-    state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout_s), 0.0)
+    state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
 
 def items(
-    groups: Groups, timeout_s: float | None, max_age: float | None, **wanted: Any
+    groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
     """List all groups in one order. `wanted` has the arguments of `Snapshot.items`."""
     if groups.sole is not None:
-        return snapshot(groups, groups.sole, timeout_s, max_age).items(**wanted)
-    deadline = deadline_of(timeout_s)
+        return snapshot(groups, groups.sole, timeout, max_age).items(**wanted)
+    deadline = deadline_of(timeout)
     return merged([snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends], wanted)
 
 
 async def items_async(
-    groups: Groups, timeout_s: float | None, max_age: float | None, **wanted: Any
+    groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
     """See `items`."""
-    deadline = deadline_of(timeout_s)
+    deadline = deadline_of(timeout)
     return merged([await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends], wanted)
 
 

@@ -12,6 +12,7 @@ clocks do. Around the moment of expiry, a read asks the leader.
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure._api import commands, key_reads, own_writes
@@ -36,13 +37,14 @@ from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
 from tenure._api.services.limit_calls import AsyncLimitCalls, LimitCalls
 from tenure._api.transactions import Transactions
 from tenure._api.watching import AsyncWatch, Watch
+from tenure.config import as_seconds
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
     from tenure._api.changes import Cursor
-    from tenure._api.commands import Key, Pairs
+    from tenure._api.commands import Key, Milliseconds, Pairs
     from tenure._api.groups import Groups
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
@@ -68,6 +70,8 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
     raises `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may
     have taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
 
+    Every duration may also be a `timedelta`. As a timeout, `math.inf` waits without a limit; as a TTL, it means none.
+
     A read with `max_age` may miss what was written through other members in the last `max_age` seconds. In return,
     followers answer it from their own memory.
 
@@ -88,33 +92,35 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> Any:
+    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> Any:
         """The general path of `get`, for reads that the lease does not cover."""
         return key_reads.one(self._groups, VALUE, key_bytes(key), timeout, max_age)
 
     def get_many(
-        self, keys: Iterable[Key], *, max_age: float | None = None, timeout: float | None = None
+        self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
         now = self._get_many_now(keys, timeout, max_age)
         return key_reads.values(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
-    def exists(self, key: Key, *, timeout: float | None = None) -> bool:
+    def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Whether `key` has a value."""
         return self.ttl(key, timeout=timeout) is not None
 
-    def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:
+    def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
         """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
         left_ms = self._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
         return seconds(key_reads.one(self._groups, TTL_MS, key_bytes(key), timeout))
 
-    def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:
+    def snapshot(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
         return key_reads.snapshot(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
-    def keys(self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None) -> Iterator[bytes]:
+    def keys(
+        self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> Iterator[bytes]:
         """The keys of `items(prefix)`."""
         return (key for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
 
@@ -126,8 +132,8 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
-        max_age: float | None = None,
-        timeout: float | None = None,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values of one instant; see `Snapshot` and `Snapshot.items`."""
         return key_reads.items(
@@ -141,14 +147,14 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         key: Key,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds; without either it never expires."""
         self._write((key,), commands.set(key, value, ex, px), timeout)
 
-    def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:
+    def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:
         """Set the values of several keys at once: no reader sees some without the others."""
         if pairs:
             self._write(pairs, commands.set_many(pairs), timeout)
@@ -158,28 +164,30 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         key: Key,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Set the value of `key` if it does not exist. Returns whether it was set."""
         return bool(self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
-    def delete(self, *keys: Key, timeout: float | None = None) -> int:
+    def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
         """Delete the keys. Returns how many existed."""
         deadline = deadline_of(timeout)
         parts = self._groups.split(key_list(keys))
         return sum(as_int(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
 
     @overload
-    def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...
+    def pop(self, key: Key, *, timeout: Duration | None = None) -> bytes: ...
     @overload
-    def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...
-    def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:
+    def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
         """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
         return or_default(key, self._write((key,), commands.pop(key), timeout), default)
 
-    def increment(self, key: Key, delta: int = 1, *, ex: float | None = None, timeout: float | None = None) -> int:
+    def increment(
+        self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
+    ) -> int:
         """Add `delta` to the number at `key`; a missing key counts as 0. Returns the sum.
 
         With `ex`, the same write gives the key a TTL of that many seconds, unless it has one already.
@@ -187,11 +195,11 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         Raises:
             InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
         """
-        if ex is not None:
+        if ex is not None and ex != math.inf:
             return commands.counted(self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
         return as_int(self._write((key,), commands.increment(key, delta), timeout))
 
-    def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:
+    def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:
         """Append bytes to the value. Returns its new length."""
         return as_int(self._write((key,), commands.append(key, value), timeout))
 
@@ -201,9 +209,9 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         expected: bytes | None,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Set the value of `key` if it is `expected` now; None: if it does not exist. Returns whether it was set."""
         return bool(self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
@@ -212,13 +220,13 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         self,
         key: Key,
         *,
-        ex: float | None = None,
-        px: int | None = None,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
         nx: bool = False,
         xx: bool = False,
         gt: bool = False,
         lt: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Set the TTL of `key`, counted from now. Returns whether it was set, which needs an existing key.
 
@@ -226,15 +234,25 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         later than before; with `lt`, only if earlier. A key without a TTL counts as expiring last.
         """
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
-        return bool(self._write((key,), command, timeout))
+        if command is not None:
+            return bool(self._write((key,), command, timeout))
+        deadline = deadline_of(timeout)
+        while not lt:
+            if not nx and self.persist(key, timeout=left_of(deadline)):
+                return True
+            left_s = None if xx or gt else self.ttl(key, timeout=left_of(deadline))
+            if nx or left_s in {None, math.inf}:  # otherwise another client has just set a TTL
+                return left_s == math.inf
+        return False
 
-    def persist(self, key: Key, *, timeout: float | None = None) -> bool:
+    def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
         """Remove the TTL of `key`. Returns whether it had one."""
         return bool(self._write((key,), commands.persist(key), timeout))
 
-    def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
+    def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:
         """Send a request that concerns `keys` to their group, and return the decoded answer."""
         backend = self._groups.sole or self._groups.writer_of(keys)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
         if not own_writes.followers:
             return outcome(backend.send(request, timeout_s))
         deadline = deadline_of(timeout_s)
@@ -244,7 +262,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
 
     # ------------------------------------------------------------------------------------------------ transactions
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Begin a transaction, for `with` or `async with`. Its writes take effect together, at the end of the block.
 
         Raises:
@@ -253,7 +271,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         """
         return self.transactions.begin(timeout)
 
-    def run(self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+    def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
         """Run `function` as a transaction. Returns its result.
 
         After a conflict, `function` is called again. So it must have no effects except its result and its writes. If it
@@ -389,8 +407,8 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         key: Key,
         default: None = None,
         *,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bytes | None: ...
     @overload
     async def get(
@@ -398,16 +416,16 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         key: Key,
         default: T,
         *,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bytes | T: ...
     async def get(
         self,
         key: Key,
         default: object = None,
         *,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> object:
         """As `KeyValue.get`."""
         value = self._store._get_now(key, timeout, max_age)
@@ -419,30 +437,30 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         self,
         keys: Iterable[Key],
         *,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> list[bytes | None]:
         """As `KeyValue.get_many`."""
         now = self._store._get_many_now(keys, timeout, max_age)
         return await key_reads.values_async(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
-    async def exists(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
+    async def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.exists`."""
         return await self.ttl(key, timeout=timeout) is not None
 
-    async def ttl(self, key: Key, *, timeout: float | None = None) -> float | None:  # noqa: ASYNC109
+    async def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:  # noqa: ASYNC109
         """As `KeyValue.ttl`."""
         left_ms = self._store._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
         return seconds(await key_reads.one_async(self._groups, TTL_MS, key_bytes(key), timeout))
 
-    async def snapshot(self, *, max_age: float | None = None, timeout: float | None = None) -> Snapshot:  # noqa: ASYNC109
+    async def snapshot(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Snapshot:  # noqa: ASYNC109
         """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
         return await key_reads.snapshot_async(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
     def keys(
-        self, prefix: Key = b"", *, max_age: float | None = None, timeout: float | None = None
+        self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> AsyncIterator[bytes]:
         """As `KeyValue.keys`, for `async for`."""
         return (key async for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
@@ -455,8 +473,8 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`, for `async for`. It shows the state at the first step, and lets other tasks run."""
         pairs = await key_reads.items_async(
@@ -474,14 +492,14 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         key: Key,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> None:
         """As `KeyValue.set`."""
         await self._write((key,), commands.set(key, value, ex, px), timeout)
 
-    async def set_many(self, pairs: Pairs, *, timeout: float | None = None) -> None:  # noqa: ASYNC109
+    async def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """As `KeyValue.set_many`."""
         if pairs:
             await self._write(pairs, commands.set_many(pairs), timeout)
@@ -491,24 +509,24 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         key: Key,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
         """As `KeyValue.set_if_absent`."""
         return bool(await self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
-    async def delete(self, *keys: Key, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def delete(self, *keys: Key, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.delete`."""
         deadline = deadline_of(timeout)
         parts = self._groups.split(key_list(keys))
         return sum([as_int(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
 
     @overload
-    async def pop(self, key: Key, *, timeout: float | None = None) -> bytes: ...  # noqa: ASYNC109
+    async def pop(self, key: Key, *, timeout: Duration | None = None) -> bytes: ...  # noqa: ASYNC109
     @overload
-    async def pop(self, key: Key, default: T, *, timeout: float | None = None) -> bytes | T: ...  # noqa: ASYNC109
-    async def pop(self, key: Key, default: object = REQUIRED, *, timeout: float | None = None) -> object:  # noqa: ASYNC109
+    async def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...  # noqa: ASYNC109
+    async def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:  # noqa: ASYNC109
         """As `KeyValue.pop`."""
         return or_default(key, await self._write((key,), commands.pop(key), timeout), default)
 
@@ -517,17 +535,17 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         key: Key,
         delta: int = 1,
         *,
-        ex: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        ex: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> int:
         """As `KeyValue.increment`."""
-        if ex is not None:
+        if ex is not None and ex != math.inf:
             return commands.counted(
                 (await self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout))[0]
             )[0]
         return as_int(await self._write((key,), commands.increment(key, delta), timeout))
 
-    async def append(self, key: Key, value: bytes, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """As `KeyValue.append`."""
         return as_int(await self._write((key,), commands.append(key, value), timeout))
 
@@ -537,9 +555,9 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         expected: bytes | None,
         value: bytes,
         *,
-        ex: float | None = None,
-        px: int | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
         """As `KeyValue.compare_and_set`."""
         return bool(await self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
@@ -548,23 +566,32 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         self,
         key: Key,
         *,
-        ex: float | None = None,
-        px: int | None = None,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
         nx: bool = False,
         xx: bool = False,
         gt: bool = False,
         lt: bool = False,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
         """As `KeyValue.expire`."""
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
-        return bool(await self._write((key,), command, timeout))
+        if command is not None:
+            return bool(await self._write((key,), command, timeout))
+        deadline = deadline_of(timeout)
+        while not lt:
+            if not nx and await self.persist(key, timeout=left_of(deadline)):
+                return True
+            left_s = None if xx or gt else await self.ttl(key, timeout=left_of(deadline))
+            if nx or left_s in {None, math.inf}:
+                return left_s == math.inf
+        return False
 
-    async def persist(self, key: Key, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
+    async def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """As `KeyValue.persist`."""
         return bool(await self._write((key,), commands.persist(key), timeout))
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """As `KeyValue.transaction`, for `async with`."""
         return self.transactions.begin(timeout)
 
@@ -572,7 +599,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         self,
         function: Callable[[Transaction], T | Awaitable[T]],
         *,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> T:
         """As `KeyValue.run`; `function` may be a coroutine function."""
         return await self.transactions.run_for_asyncio(function, timeout)
@@ -594,8 +621,9 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         """As `KeyValue.json`."""
         return AsyncJsonValues(self)
 
-    async def _write(self, keys: Iterable[Key], request: bytes, timeout_s: float | None) -> Any:
+    async def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:  # noqa: ASYNC109
         backend = self._groups.sole or self._groups.writer_of(keys)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
         if not own_writes.followers:
             return outcome(await backend.send_async(request, timeout_s))
         deadline = deadline_of(timeout_s)

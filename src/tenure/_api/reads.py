@@ -16,6 +16,7 @@ from tenure._api.checked_state import NEWEST_VERSION, CheckedState, checked_rang
 from tenure._api.codec import UNDECIDED, LeaseReads, pin
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.views import ReadView
+from tenure.config import timeout_seconds
 from tenure.errors import InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.views import PinnedState
     from tenure._store.reading import View
+    from tenure.config import Duration
 
 __all__ = [
     "TTL_MS",
@@ -67,9 +69,9 @@ TTL_MS = Read(
 )
 
 
-def read(backend: Backend, kind: Read, keys: list[bytes], timeout_s: float | None) -> Any:
+def read(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
     """Return what one key or more hold at one instant."""
-    view = backend.fence(deadline := deadline_of(timeout_s))
+    view = backend.fence(deadline := deadline_of(timeout))
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
             return found
@@ -79,9 +81,9 @@ def read(backend: Backend, kind: Read, keys: list[bytes], timeout_s: float | Non
     return kind.interpret(backend.query([kind.command, *keys], left_of(deadline)))
 
 
-async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout_s: float | None) -> Any:
+async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
     """See `read`."""
-    view = await backend.fence_async(deadline := deadline_of(timeout_s))
+    view = await backend.fence_async(deadline := deadline_of(timeout))
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
             return found
@@ -94,9 +96,9 @@ async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout_s:
 # --------------------------------------------------------------------------------------------------------- whole states
 
 
-def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -> PinnedState:
+def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
     """Return a state that shows every acknowledged write and no expired key."""
-    view = backend.fence(deadline := deadline_of(timeout_s))
+    view = backend.fence(deadline := deadline_of(timeout))
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
@@ -105,12 +107,12 @@ def newest_state(backend: Backend, timeout_s: float | None, database: int = 0) -
         if (view := backend.fence(deadline)) is not None:
             return pin(view)
     backend.check()
-    return CheckedState(backend, timeout_s)
+    return CheckedState(backend, timeout_seconds(timeout))
 
 
-async def newest_state_async(backend: Backend, timeout_s: float | None, database: int = 0) -> PinnedState:
+async def newest_state_async(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
     """See `newest_state`."""
-    view = await backend.fence_async(deadline := deadline_of(timeout_s))
+    view = await backend.fence_async(deadline := deadline_of(timeout))
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
@@ -121,7 +123,7 @@ async def newest_state_async(backend: Backend, timeout_s: float | None, database
     if not backend.may_block_a_loop:
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
-    return CheckedState(backend, timeout_s)
+    return CheckedState(backend, timeout_seconds(timeout))
 
 
 async def range_async(
@@ -151,7 +153,7 @@ def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> PinnedSta
     return state if not fenced or state.is_settled(database) else None
 
 
-def recent_state(backend: Backend, max_age: float | None) -> tuple[PinnedState, float] | None:
+def recent_state(backend: Backend, max_age: Duration | None) -> tuple[PinnedState, float] | None:
     """Return the replica's state and its age, if that is known to be below `max_age`."""
     if max_age is None:
         return None

@@ -23,6 +23,7 @@ from tenure._api.json_values import JsonTransaction
 from tenure._api.snapshots import Snapshot
 from tenure._api.views import ReadView, WriteBuffer
 from tenure._process.forks import PerProcess
+from tenure.config import MAX_SECONDS
 from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
 
 if TYPE_CHECKING:
@@ -30,10 +31,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
-    from tenure._api.commands import Key
+    from tenure._api.commands import Key, Milliseconds
     from tenure._api.groups import Groups
     from tenure._api.views import PinnedState
     from tenure._store.machine import KeyValueMachine
+    from tenure.config import Duration
 
 __all__ = ["Transaction", "Transactions"]
 
@@ -59,7 +61,7 @@ class Transaction(Snapshot):
     made: int
 
     def __init__(
-        self, coordinator: Groups | BackendSource, machine: KeyValueMachine | None, timeout: float | None
+        self, coordinator: Groups | BackendSource, machine: KeyValueMachine | None, timeout: Duration | None
     ) -> None:
         groups = groups_of(coordinator, machine)
         super().__init__(None, 0.0, groups)
@@ -68,7 +70,7 @@ class Transaction(Snapshot):
         self._deadline: float | None = None
         self.made = 0
 
-    def set(self, key: Key, value: bytes, *, ex: float | None = None, px: int | None = None) -> None:
+    def set(self, key: Key, value: bytes, *, ex: Duration | None = None, px: Milliseconds | None = None) -> None:
         """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
         expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
         name = key_bytes(key)
@@ -149,7 +151,7 @@ class RoutedTransaction(Transaction):
     A blocking one takes its fence at that key. With asyncio a read cannot wait, so all groups are fenced at the start.
     """
 
-    def __init__(self, groups: Groups, timeout: float | None) -> None:
+    def __init__(self, groups: Groups, timeout: Duration | None) -> None:
         super().__init__(groups, None, timeout)
         self._all = groups
         self._states: dict[Backend, PinnedState] | None = None  # None: it is not open, or it has its group
@@ -216,12 +218,12 @@ class Transactions:
         self._turns = PerProcess(lambda: tuple(threading.Lock() for _ in range(TURNS)))
         self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
 
-    def begin(self, timeout: float | None) -> Transaction:
+    def begin(self, timeout: Duration | None) -> Transaction:
         """One transaction, for `with` or `async with`."""
         groups = self._groups
         return Transaction(groups, None, timeout) if len(groups.backends) == 1 else RoutedTransaction(groups, timeout)
 
-    def run(self, function: Callable[[Transaction], T], timeout: float | None) -> T:
+    def run(self, function: Callable[[Transaction], T], timeout: Duration | None) -> T:
         """Run `function` as a transaction, and retry it after conflicts."""
         deadline = deadline_of(timeout)
         turn: threading.Lock | None = None
@@ -237,13 +239,15 @@ class Transactions:
             if turn is not None:
                 turn.release()
 
-    def _take_turn(self, conflict: Conflict, timeout: float | None) -> threading.Lock:
+    def _take_turn(self, conflict: Conflict, timeout_s: float | None) -> threading.Lock:
         turn = self._turns.get()[hash(conflict.key) % TURNS]
-        if not turn.acquire(timeout=-1 if timeout is None else max(timeout, 0.0)):
+        if not turn.acquire(timeout=-1 if timeout_s is None else min(max(timeout_s, 0.0), MAX_SECONDS)):
             raise Timeout(NEVER_ITS_TURN) from conflict
         return turn
 
-    async def run_for_asyncio(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: float | None) -> T:
+    async def run_for_asyncio(
+        self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: Duration | None
+    ) -> T:
         """The same; `function` may be a coroutine function."""
 
         async def attempt(left_s: float | None) -> T:
@@ -282,7 +286,7 @@ class Transactions:
             return now
         return ReadView(await reads.newest_state_async(self._groups.only("instant"), None, database), database)
 
-    async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: float | None) -> T:
+    async def _repeat(self, attempt: Callable[[float | None], Awaitable[T]], timeout_s: Duration | None) -> T:
         deadline = deadline_of(timeout_s)
         turn: asyncio.Lock | None = None
         try:

@@ -1,4 +1,5 @@
 from collections.abc import Callable
+from datetime import timedelta
 from typing import final
 
 from tenure._core.applied_index import AppliedIndex
@@ -12,7 +13,7 @@ class Fence:
 @final
 class FencedRead:
     def __init__(self, fence: Fence, fall_back: Callable[..., int]) -> None: ...
-    def lease_read(self, *, timeout: float | None = None) -> int: ...
+    def lease_read(self, *, timeout: float | timedelta | None = None) -> int: ...
 
 @final
 class ClosableFence:

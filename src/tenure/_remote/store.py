@@ -102,8 +102,8 @@ class AsyncConnected(AsyncKeyValue):
         stop: Key | None = None,
         reverse: bool = False,
         limit: int | None = None,
-        max_age: float | None = None,
-        timeout: float | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
         """As `KeyValue.items`, but fetches all items before it yields the first."""
         if max_age is not None:
@@ -124,7 +124,7 @@ class AsyncConnected(AsyncKeyValue):
             if number % BREATH == 0:
                 await asyncio.sleep(0)
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Not available, because its reads would block the event loop. Use `run`."""
         raise InvalidArgument(USE_RUN, field="transaction")
 
@@ -132,7 +132,7 @@ class AsyncConnected(AsyncKeyValue):
         self,
         function: Callable[[Transaction], T | Awaitable[T]],
         *,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> T:
         """As `KeyValue.run`; `function` runs in a thread of its own and must not be a coroutine function."""
 

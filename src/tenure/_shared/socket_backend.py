@@ -23,7 +23,7 @@ from tenure._process.clock import now_s
 from tenure._shared.channels import GRACE_S, NOT_SENT
 from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import check_plain, receive, send
-from tenure.config import check_seconds, checked_config, refuse
+from tenure.config import check_seconds, checked_config, refuse, timeout_seconds
 from tenure.engine._arguments import IDENTITY, differences
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._runtime.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
@@ -163,6 +163,8 @@ class SocketBackend(Backend):
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""
+        if "timeout" in named:
+            named["timeout"] = timeout_seconds(named["timeout"])
         attempts = Attempts(self, Call.READ, named.get("timeout"))
         while True:
             try:

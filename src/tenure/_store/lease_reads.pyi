@@ -1,4 +1,5 @@
 from collections.abc import Iterable
+from datetime import timedelta
 from typing import Literal, TypeVar, final, overload
 
 from typing_extensions import disjoint_base
@@ -20,19 +21,31 @@ class LeaseReads:
     def __init__(self, fence: ClosableFence | None, machine: object) -> None: ...
     @overload
     def get(
-        self, key: bytes | str, default: None = None, *, max_age: float | None = None, timeout: float | None = None
+        self,
+        key: bytes | str,
+        default: None = None,
+        *,
+        max_age: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
     ) -> bytes | None: ...
     @overload
     def get(
-        self, key: bytes | str, default: _T, *, max_age: float | None = None, timeout: float | None = None
+        self,
+        key: bytes | str,
+        default: _T,
+        *,
+        max_age: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
     ) -> bytes | _T: ...
     def _get_now(
-        self, key: bytes | str, timeout: float | None, max_age: float | None
+        self, key: bytes | str, timeout: float | timedelta | None, max_age: float | timedelta | None
     ) -> bytes | Literal[Answer.UNDECIDED] | None: ...
     def _get_many_now(
-        self, keys: Iterable[bytes | str], timeout: float | None, max_age: float | None
+        self, keys: Iterable[bytes | str], timeout: float | timedelta | None, max_age: float | timedelta | None
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
     def _move_to(self, fence: ClosableFence, machine: object) -> None: ...
     def _read_handle(self) -> ReadHandle: ...
-    def _hold_now(self, max_age: float) -> tuple[Snapshot, float] | Literal[Answer.UNDECIDED]: ...
-    def _left_ms_now(self, key: bytes | str, timeout: float | None) -> int | Literal[Answer.UNDECIDED] | None: ...
+    def _hold_now(self, max_age: float | timedelta) -> tuple[Snapshot, float] | Literal[Answer.UNDECIDED]: ...
+    def _left_ms_now(
+        self, key: bytes | str, timeout: float | timedelta | None
+    ) -> int | Literal[Answer.UNDECIDED] | None: ...

@@ -9,21 +9,25 @@ from typing import TYPE_CHECKING, Any
 
 from tenure.admin import wire
 from tenure.admin.address import split_address
+from tenure.config import as_seconds
 from tenure.errors import NotLeader, OutcomeUnknown, ProtocolError, Refused, Timeout
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping, Sequence
 
+    from tenure.config import Duration
+
 __all__ = ["AdminClient", "ask_status", "split_address"]
 
 MAX_BYTES = 1 << 20
 SLACK_S = 2.0  # so that an answer sent just at the deadline still arrives
 PAUSE_S = 0.1
+LONGEST_S = 2e6  # a socket counts its timeout in 31 bits of milliseconds
 DEFECT = 500
 
 
-def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
+def ask_status(address: str, *, timeout: Duration = 2.0, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
     """The status of the member whose admin endpoint listens on `address`.
 
     Raises:
@@ -31,7 +35,7 @@ def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None
         Timeout: no answer came in time.
         ProtocolError: the server is not a tenure member.
     """
-    status, answer = exchange(address, "GET", "/status", timeout=timeout, tls=tls)
+    status, answer = exchange(address, "GET", "/status", timeout=as_seconds("timeout", timeout), tls=tls)
     if status != 200:
         raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint")
     if "member_id" not in answer:
@@ -42,6 +46,7 @@ def ask_status(address: str, *, timeout: float = 2.0, tls: ssl.SSLContext | None
 def connection_to(address: str, timeout: float, tls: ssl.SSLContext | None) -> http.client.HTTPConnection:
     """A connection to an admin endpoint, which opens on first use; by HTTPS with `tls`."""
     host, port = split_address(address)
+    timeout = min(timeout, LONGEST_S)
     if tls is None:
         return http.client.HTTPConnection(host, port, timeout=timeout)
     return http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
@@ -123,17 +128,17 @@ class AdminClient:
         self._token = token
         self._tls = tls
 
-    def get(self, path: str, *, timeout: float = 5.0) -> dict[str, Any]:
+    def get(self, path: str, *, timeout: Duration = 5.0) -> dict[str, Any]:
         """GET `path` from the first member that answers.
 
         Raises:
             ConnectionError: none of the addresses can be reached.
             TenureError: the member's error, or one raised by `exchange`.
         """
-        return self._ask("GET", path, None, timeout)
+        return self._ask("GET", path, None, as_seconds("timeout", timeout))
 
     def post(
-        self, path: str, request: Mapping[str, Any] | None = None, *, timeout: float = wire.DEFAULT_TIMEOUT_S
+        self, path: str, request: Mapping[str, Any] | None = None, *, timeout: Duration = wire.DEFAULT_TIMEOUT_S
     ) -> dict[str, Any]:
         """Request an operation. It is passed on to the leader if it needs one.
 
@@ -144,7 +149,7 @@ class AdminClient:
             ConnectionError: none of the addresses can be reached.
             TenureError: the member's error, or one raised by `exchange`.
         """
-        deadline = time.monotonic() + timeout
+        deadline = time.monotonic() + as_seconds("timeout", timeout)
         while True:
             left = max(0.1, deadline - time.monotonic())
             limit = min(left, wire.MAX_TIMEOUT_S)

@@ -14,6 +14,7 @@ handed to the engine; an engine that lost leadership in between has invalidated 
 from __future__ import annotations
 
 import inspect
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._core.applied_index import AppliedIndex
@@ -21,6 +22,7 @@ from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
+from tenure.config import timeout_seconds
 from tenure.coordinator._backend import MemberBackend, awaited
 from tenure.engine.protocol import LeaseProvider, LeaseReader, State
 from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 
     from tenure._api.keyvalue import KeyValue
     from tenure._api.transactions import Transaction
+    from tenure.config import Duration
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["Coordinator"]
@@ -96,7 +99,7 @@ class Coordinator:
 
     # ------------------------------------------------------------------------------------------------------ writes
 
-    def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult:
+    def dispatch(self, command: bytes, *, timeout: Duration | None = None) -> ProposalResult:
         """Replicate a command and return what the state machine answered, once it was applied here, on any member.
 
         Args:
@@ -110,12 +113,14 @@ class Coordinator:
             Refused: the command never takes effect.
         """
         self.check()
+        if isinstance(timeout, timedelta):  # an engine of the application's own takes only seconds
+            timeout = timeout.total_seconds()
         own = self._own
         if own is None:
             return self.engine.propose(command, timeout=timeout, **self.how)
         return own.dispatch(command, timeout, self.how)
 
-    def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult:
+    def dispatch_once(self, request: bytes, *, timeout: Duration | None = None) -> ProposalResult:
         """As `dispatch`, for a request to the native store: after a lost answer it is sent again, and carried out once.
 
         With `forward=False`, or an engine without deduplication, the request is sent only once.
@@ -127,7 +132,7 @@ class Coordinator:
         result: ProposalResult = engine.propose(request, timeout=timeout, once=True)
         return result
 
-    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult:
+    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: Duration | None) -> ProposalResult:
         """Like `dispatch_once`, for asyncio."""
         self.check()
         engine = awaited(self.engine)
@@ -137,28 +142,30 @@ class Coordinator:
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    def lease_read_for_key(self, key: bytes, timeout: float | None = None) -> int:
+    def lease_read_for_key(self, key: bytes, timeout: Duration | None = None) -> int:
         """A `lease_read` on the group that owns `key`, which is this one."""
         return self.lease_read(timeout=timeout)
 
-    def linearizable_read(self, timeout: float | None = None) -> int:
+    def linearizable_read(self, timeout: Duration | None = None) -> int:
         """Confirm with a quorum, whatever leases say; returns the applied index.
 
         Raises:
             Timeout: no quorum confirmed in time.
         """
         self.check()
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
         return self.engine.linearizable_read(timeout=timeout)
 
     def _read_handle(self) -> ReadHandle:
         """The handle for `tenure_fence_from_object`. It is closed with the fence."""
         return self._handle
 
-    def _read_by_own_lease(self, timeout: float | None = None) -> int:
+    def _read_by_own_lease(self, timeout: Duration | None = None) -> int:
         index = self.try_lease_read()
         return self.linearizable_read(timeout) if index is None else index
 
-    def _read_by_quorum(self, timeout: float | None = None) -> int:
+    def _read_by_quorum(self, timeout: Duration | None = None) -> int:
         return self.linearizable_read(timeout)
 
     @property
@@ -188,17 +195,17 @@ class Coordinator:
         """See `BackendSource`."""
         return MemberBackend(self, self._machine if machine is None else machine)
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """See `KeyValue.transaction`."""
         return self.kv.transaction(timeout=timeout)
 
-    def run(self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+    def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
         """See `KeyValue.run`."""
         return self.kv.run(function, timeout=timeout)
 
     # --------------------------------------------------------------------------------------------------------- end
 
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly."""
         self._closed = True
         self.lease_read = self._read_by_quorum  # which raises `Closed`, even if the engine stays open
@@ -208,7 +215,7 @@ class Coordinator:
         if self._own is not None:
             self._own.close()
         if self._close_engine:
-            self.engine.close(graceful=graceful, timeout=timeout)
+            self.engine.close(graceful=graceful, timeout=timeout_seconds(timeout))
 
     def check(self) -> None:
         """Raise `Closed` if the coordinator was closed."""

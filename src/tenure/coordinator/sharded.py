@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from tenure._api.services.registry import Services
     from tenure._api.transactions import Transaction
     from tenure._core.read_source import ReadHandle
+    from tenure.config import Duration
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
 
@@ -82,15 +83,15 @@ class ShardedCoordinator:
         """
         return only_owner(map(self.group_of, keys))
 
-    def dispatch(self, command: bytes, *, key: Key, timeout: float | None = None) -> ProposalResult:
+    def dispatch(self, command: bytes, *, key: Key, timeout: Duration | None = None) -> ProposalResult:
         """`Coordinator.dispatch` in the group that owns `key`."""
         return self.group_of(key).dispatch(command, timeout=timeout)
 
-    def lease_read_for_key(self, key: Key, timeout: float | None = None) -> int:
+    def lease_read_for_key(self, key: Key, timeout: Duration | None = None) -> int:
         """`Coordinator.lease_read` in the group that owns `key`."""
         return self.group_of(key).lease_read(timeout=timeout)
 
-    def lease_read_for_keys(self, keys: Iterable[Key], timeout: float | None = None) -> dict[Coordinator, int]:
+    def lease_read_for_keys(self, keys: Iterable[Key], timeout: Duration | None = None) -> dict[Coordinator, int]:
         """One fence in each group that owns any of `keys`; the applied index of each.
 
         Groups whose lease holds are asked first, all at one instant; the others ask their quorums after that.
@@ -102,7 +103,7 @@ class ShardedCoordinator:
             for group, index in found.items()
         }
 
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Close every group. May be repeated."""
         for group in self.groups:
             group.close(graceful=graceful, timeout=timeout)
@@ -135,7 +136,11 @@ class ShardedKeyValue(KeyValue):
         return self._stores[group]
 
     def run(
-        self, function: Callable[[Transaction], T], *, keys: Iterable[Key] | None = None, timeout: float | None = None
+        self,
+        function: Callable[[Transaction], T],
+        *,
+        keys: Iterable[Key] | None = None,
+        timeout: Duration | None = None,
     ) -> T:
         """`KeyValue.run` in the group that owns all of `keys`; None: the first key that `function` uses.
 
@@ -148,7 +153,7 @@ class ShardedKeyValue(KeyValue):
         store = self if keys is None else only_owner(map(self.of, keys))
         return store.transactions.run(function, timeout)
 
-    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> bytes | None:
         """Each group has a compiled `get` of its own."""
         return self._coordinator.group_of(key).kv.get(key, max_age=max_age, timeout=timeout)
 
@@ -170,7 +175,7 @@ class OneGroup(KeyValue):
         super().__init__(groups, None)
         self._unchecked = unchecked
 
-    def _get_generally(self, key: Key, timeout: float | None, max_age: float | None) -> bytes | None:
+    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> bytes | None:
         value = self._unchecked.get(key, max_age=max_age, timeout=timeout)
         if value is None:
             self._groups.check_key(key_bytes(key))

@@ -28,6 +28,7 @@ from tenure.errors import Closed, Overloaded, Timeout
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim
+    from tenure.config import Duration
     from tenure.engine._runtime.outcome import Outcome
     from tenure.engine._runtime.submissions import Submissions
 
@@ -160,7 +161,7 @@ class AsyncEngine:
         self,
         data: bytes,
         *,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: Duration | None = None,  # noqa: ASYNC109
         forward: bool = True,
         repeatable: bool = False,
         once: bool = False,
@@ -175,11 +176,11 @@ class AsyncEngine:
             raise self._calls.error(Call.WRITE, code, leader, size_bytes=len(data), index=index, value=value)
         return ProposalResult(index, term, value)
 
-    async def linearizable_read(self, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def linearizable_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Confirm with a quorum; returns the applied index."""
         return (await self._read(timeout))[1]
 
-    async def _read(self, timeout_s: float | None) -> Outcome:
+    async def _read(self, timeout_s: Duration | None) -> Outcome:
         calls = self._calls
         deadline = time.monotonic() + calls.limit_s(timeout_s)
         error: BaseException | None = None
@@ -199,14 +200,14 @@ class AsyncEngine:
                 raise error
             await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
 
-    async def lease_read(self, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def lease_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Fence a read by the lease, without suspending, or else by a quorum. Returns the applied index."""
         index = self._calls.try_lease_read()
         if index is not None:
             return index
         return await self.linearizable_read(timeout=timeout)
 
-    async def verify_leader(self, *, timeout: float | None = None) -> None:  # noqa: ASYNC109
+    async def verify_leader(self, *, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Confirm with a quorum that this member led at some instant during the call."""
         self._calls.verify(await self._read(timeout))
 
@@ -214,7 +215,7 @@ class AsyncEngine:
         self,
         target: int | None = None,
         *,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> int:
         """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id."""
         calls = self._calls
@@ -232,7 +233,7 @@ class AsyncEngine:
             await asyncio.sleep(min(calls.retry_s, left))
         return successor
 
-    async def wait_for_leader(self, *, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def wait_for_leader(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Wait until this member knows a leader; returns its id."""
         calls = self._calls
         deadline = time.monotonic() + calls.limit_s(timeout)
@@ -244,7 +245,7 @@ class AsyncEngine:
             await asyncio.sleep(min(calls.retry_s, left))
         return leader
 
-    async def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:  # noqa: ASYNC109
+    async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Stop the member without blocking the event loop. Cancelling does not stop the shutdown."""
         await self._calls.end(graceful=graceful, timeout_s=timeout)
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from tenure._core.state_machine import NativeMachine
     from tenure._host.python.group_core import GroupCore
-    from tenure.config import Config
+    from tenure.config import Config, Duration
     from tenure.engine._runtime.events import Leadership
     from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.engine._runtime.outcome import Outcome
@@ -60,7 +60,7 @@ NAMED_GAUGES = frozenset(
 class LeaseRead(Protocol):
     """The type of `NativeEngine.lease_read`."""
 
-    def __call__(self, *, timeout: float | None = None) -> int: ...
+    def __call__(self, *, timeout: Duration | None = None) -> int: ...
 
 
 class GroupEngine:
@@ -124,7 +124,7 @@ class GroupEngine:
         self,
         data: bytes,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         forward: bool = True,
         repeatable: bool = False,
         once: bool = False,
@@ -165,7 +165,7 @@ class GroupEngine:
 
     # ------------------------------------------------------------------------------------------------------- reads
 
-    def linearizable_read(self, *, timeout: float | None = None) -> int:
+    def linearizable_read(self, *, timeout: Duration | None = None) -> int:
         """Confirm with a quorum and wait until this member has applied what was confirmed; returns the applied index.
 
         Reads from this member's state machine that follow the call are linearizable. A follower asks the leader. If
@@ -180,7 +180,7 @@ class GroupEngine:
         index = self._core.read(self._first_attempt_ns) if timeout is None else 0
         return index if index > 0 else self._read(timeout, spent_ns=-index)[1]
 
-    def verify_leader(self, *, timeout: float | None = None) -> None:
+    def verify_leader(self, *, timeout: Duration | None = None) -> None:
         """Confirm with a quorum that this member led at some instant during the call.
 
         Raises:
@@ -189,7 +189,7 @@ class GroupEngine:
         """
         self._calls.verify(self._read(timeout))
 
-    def _read(self, timeout_s: float | None, *, spent_ns: int = 0) -> Outcome:
+    def _read(self, timeout_s: Duration | None, *, spent_ns: int = 0) -> Outcome:
         deadline_ns = self._calls.deadline_ns(timeout_s)
         if deadline_ns >= 0:
             deadline_ns -= spent_ns
@@ -216,7 +216,7 @@ class GroupEngine:
 
     # -------------------------------------------------------------------------------------------------- leadership
 
-    def transfer_leadership(self, target: int | None = None, *, timeout: float | None = None) -> int:
+    def transfer_leadership(self, target: int | None = None, *, timeout: Duration | None = None) -> int:
         """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
 
         Raises:
@@ -236,7 +236,7 @@ class GroupEngine:
             self._calls.pause(deadline_ns)
         return successor
 
-    def wait_for_leader(self, *, timeout: float | None = None) -> int:
+    def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
         """Wait until this member knows a leader; returns its id.
 
         Raises:
@@ -371,7 +371,7 @@ class GroupEngine:
             raise Timeout("the host did not report the group's members in time")
         return membership_of(found, self._addresses, self.leader)
 
-    def take_snapshot(self, *, timeout: float | None = None) -> int:
+    def take_snapshot(self, *, timeout: Duration | None = None) -> int:
         """Take a snapshot of this member's state now. Returns the last index that a durable snapshot covers.
 
         Raises:
@@ -390,7 +390,7 @@ class GroupEngine:
             self._calls.pause(deadline_ns)
         return covered
 
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Stop the member: refuse new calls, hand over leadership, finish accepted calls, sync, and end all threads.
 
         May be called repeatedly and from several threads; all calls wait for the same shutdown. Ctrl-C forces an

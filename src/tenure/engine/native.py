@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._host.python.group_core import GroupCore
+    from tenure.config import Duration
     from tenure.engine._directory.members_file import Roster
     from tenure.engine._membership.placement import Placement
     from tenure.engine._network.front_ends import FrontEndFactory
@@ -361,27 +362,27 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     # ----------------------------------------------------------------------------------------------------- members
 
-    def add_learner(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
+    def add_learner(self, id: int, address: str, *, timeout: Duration | None = None) -> Membership:
         """Add a non-voting member. `tenure.engine.Members` lists the errors of all membership changes."""
         return self.change_members([MemberChange(Change.ADD_LEARNER, id, address)], timeout=timeout)
 
-    def add_voter(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
+    def add_voter(self, id: int, address: str, *, timeout: Duration | None = None) -> Membership:
         """Add a member as a learner, and promote it as soon as it has caught up."""
         return self.change_members([MemberChange(Change.ADD_VOTER, id, address)], timeout=timeout)
 
-    def promote(self, id: int, *, timeout: float | None = None) -> Membership:
+    def promote(self, id: int, *, timeout: Duration | None = None) -> Membership:
         """Give a learner a vote."""
         return self.change_members([MemberChange(Change.PROMOTE, id)], timeout=timeout)
 
-    def demote(self, id: int, *, timeout: float | None = None) -> Membership:
+    def demote(self, id: int, *, timeout: Duration | None = None) -> Membership:
         """Turn a voter into a learner."""
         return self.change_members([MemberChange(Change.DEMOTE, id)], timeout=timeout)
 
-    def remove(self, id: int, *, timeout: float | None = None) -> Membership:
+    def remove(self, id: int, *, timeout: Duration | None = None) -> Membership:
         """Remove a member from the group permanently."""
         return self.change_members([MemberChange(Change.REMOVE, id)], timeout=timeout)
 
-    def replace(self, id: int, *, timeout: float | None = None) -> Membership:
+    def replace(self, id: int, *, timeout: Duration | None = None) -> Membership:
         """Replace a voter that lost its disk, and is running again, with a new member at the same address."""
         deadline_ns = self._calls.deadline_ns(timeout)
         self._membership_status.check_belongs()
@@ -397,7 +398,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             self._calls.pause(deadline_ns)
         return found
 
-    def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
+    def change_members(self, changes: Sequence[MemberChange], *, timeout: Duration | None = None) -> Membership:
         """Apply several changes as one, through a joint configuration. Returns when the group has left it.
 
         New voters are added as learners and promoted once they have caught up. The host's other groups follow
@@ -419,7 +420,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         )
 
     def _change_members(
-        self, changes: Sequence[MemberChange], *, timeout: float | None = None, meet_first: bool = False
+        self, changes: Sequence[MemberChange], *, timeout: Duration | None = None, meet_first: bool = False
     ) -> Membership:
         self._calls.check()
         self._membership_status.check_belongs()

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from tenure._host.python.host_core import CAMPAIGN
 from tenure._store.machine import KeyValueMachine
+from tenure.config import timeout_seconds
 from tenure.engine import NativeEngine, State
 from tenure.engine._directory.names import directory_named, holds_member
 from tenure.engine._network.ports import reserved_ports
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tenure._core.state_machine import NativeMachine
-    from tenure.config import Config
+    from tenure.config import Config, Duration
     from tenure.machine import StateMachine
 
 __all__ = ["Cluster"]
@@ -135,13 +136,13 @@ class Cluster:
         self.stores.pop(id, None)
         engine.close(graceful=graceful)
 
-    def wait_for_leader(self, *, timeout: float | None = None) -> int:
+    def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
         """Wait until a member leads and holds the lease, and return its id.
 
         Raises:
             Timeout: no member led in time. The default limit is the members' `call_timeout_s`.
         """
-        limit_s = timeout
+        limit_s = timeout_seconds(timeout)
         if limit_s is None:
             limit_s = max((engine.config.call_timeout_s for engine in self.engines.values()), default=0.0)
         until = time.monotonic() + limit_s

@@ -3,7 +3,6 @@
 import asyncio
 import math
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
 
 import pytest
 import redis
@@ -127,9 +126,6 @@ def test_what_is_not_seconds_is_refused_by_name(store):
         ("timeout", lambda wrong: tenure.connect("127.0.0.1:1", timeout=wrong)),
     ]
     for name, call in calls:
-        for wrong in ("5", timedelta(seconds=5)):
-            with pytest.raises(InvalidArgument, match=f"^{name}: "):
-                call(wrong)
-    with pytest.raises(InvalidArgument, match="total_seconds"):
-        store.expire("k", ex=timedelta(1))
+        with pytest.raises(InvalidArgument, match=f"^{name}: "):
+            call("5")
     assert "k" not in store

@@ -21,6 +21,7 @@ from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS
 
 import tenure
+from tenure._api import json_values
 from tenure.errors import Conflict, InvalidArgument, Timeout
 
 MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}
@@ -162,6 +163,41 @@ def test_json(store):
     assert (store.json.get("a"), store.get("a")) == ({"b": [1, None]}, b'{"b":[1,null]}')
     assert dict(store.json.items("{tag}")) == {b"{tag}1": True, b"{tag}2": 2}
     assert (store.json.pop("{tag}2"), store.json.pop("{tag}2", 0)) == (2, 0)
+
+
+def test_json_has_the_calls_on_keys(store):
+    values = store.json
+    assert (values.set_if_absent("a", None, ex=1000), values.set_if_absent("a", 1)) == (True, False)
+    assert (values.exists("a"), values.exists("b"), round(values.ttl("a"), -2)) == (True, False, 1000)
+    assert (values.expire("a", ex=10, gt=True), values.persist("a"), values.ttl("a")) == (False, True, math.inf)
+    assert (values.increment("b", 2), values.set("c", "é")) == (2, None)
+    assert values.get_many(iter("cbad")) == ["é", 2, None, None]
+    assert list(values.items(start="b", reverse=True, limit=1)) == [(b"c", "é")]
+    assert list(values.items(stop="c")) == [(b"a", None), (b"b", 2)]
+    store.run(lambda transaction: transaction.json.delete("c"))
+    assert values.delete("a", "b", "c") == 2
+
+
+def test_json_compares_decoded_values(store):
+    store.set("a", b'{ "b": [1.0, true], "a": "\\u00e9" }')
+    for other in (None, {"a": "é"}, {"a": "é", "b": [1, 1]}, {"a": "é", "b": [True, True]}, {"a": "é", "b": [1]}):
+        assert not store.json.compare_and_set("a", other, 0)
+    assert store.json.compare_and_set("a", {"a": "é", "b": (1, True)}, None, ex=1000)
+    assert (store.get("a"), round(store.ttl("a"), -2)) == (b"null", 1000)
+    assert (store.json.compare_and_set("a", None, 1), store.json.compare_and_set("missing", None, 2)) == (True, True)
+    assert store.get_many(["a", "missing"]) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(("meanwhile", "after"), [(b"[ 1 ]", b"2"), (b"[3]", b"[3]")])
+def test_json_compares_again_after_a_write_in_between(plain, monkeypatch, meanwhile, after):
+    def write_first(*given, **named):
+        monkeypatch.undo()
+        plain["a"] = meanwhile
+        return plain.compare_and_set(*given, **named)
+
+    plain["a"] = b"[1]"
+    monkeypatch.setattr(plain, "compare_and_set", write_first)
+    assert (plain.json.compare_and_set("a", [1], 2), plain["a"]) == (after == b"2", after)
 
 
 def test_as_a_dictionary(plain, needs):
@@ -307,6 +343,28 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
     assert calls == calls_of(tenure.KeyValue) - {"aio", "state_hash"}
     for name in calls - {"json"}:
         assert parameters_of(getattr(tenure.AsyncKeyValue, name)) == parameters_of(getattr(tenure.KeyValue, name)), name
+
+
+NOT_FOR_JSON = {
+    *("append", "aio", "json", "state_hash", "close", "age", "version"),
+    *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
+    *("lock", "elected", "limit", "every", "settings"),  # they take no values
+}
+
+
+@pytest.mark.parametrize(
+    ("on_bytes", "on_json"),
+    [
+        (tenure.KeyValue, json_values.JsonValues),
+        (tenure.AsyncKeyValue, json_values.AsyncJsonValues),
+        (tenure.Snapshot, json_values.JsonSnapshot),
+        (tenure.Transaction, json_values.JsonTransaction),
+    ],
+)
+def test_json_has_the_same_calls_with_the_same_parameters(on_bytes, on_json):
+    assert calls_of(on_json) == calls_of(on_bytes) - NOT_FOR_JSON
+    for name in calls_of(on_json):
+        assert parameters_of(getattr(on_json, name)) == parameters_of(getattr(on_bytes, name)), name
 
 
 def test_this_file_makes_every_call():

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from tenure._host.python.host_core import HostCore
-    from tenure.config import Config
+    from tenure.config import Config, Duration
     from tenure.engine._membership.changes import GroupMembership
     from tenure.engine._runtime.submissions import Submissions
     from tenure.engine.protocol import Membership
@@ -31,7 +31,7 @@ def carry_out(
     group: GroupMembership,
     calls: Submissions,
     config: Config,
-    timeout_s: float | None,
+    timeout_s: Duration | None,
     *,
     meet_first: bool,
 ) -> Membership:

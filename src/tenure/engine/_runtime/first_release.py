@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim, CompletionInbox
+    from tenure.config import Duration
     from tenure.engine._runtime.outcome import Call, Outcome
     from tenure.engine._runtime.submissions import Submissions
     from tenure.errors import TenureError
@@ -39,7 +40,7 @@ class EarlierCalls:
         """Convert `data` to bytes and check that it is not empty."""
         return self._calls.command(data)
 
-    def limit_s(self, timeout_s: float | None) -> float:
+    def limit_s(self, timeout_s: Duration | None) -> float:
         """The time limit of a call in seconds."""
         return self._calls.limit_s(timeout_s)
 
@@ -63,6 +64,6 @@ class EarlierCalls:
         """Submit for an event loop."""
         return self._calls.post(kind, data, argument, inbox, tag)
 
-    async def end(self, *, graceful: bool, timeout_s: float | None) -> None:
+    async def end(self, *, graceful: bool, timeout_s: Duration | None) -> None:
         """Close without blocking the running event loop."""
         await self._calls.end(graceful=graceful, timeout_s=timeout_s)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
-from tenure.config import check_seconds
+from tenure.config import as_seconds
 from tenure.engine._runtime.greenlets import new_thread
 from tenure.errors import Closed, ForkedProcess, Timeout
 
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._host.python.host_core import HostCore
+    from tenure.config import Duration
     from tenure.engine._runtime.greenlets import Thread
     from tenure.errors import TenureError
 
@@ -158,10 +159,9 @@ class Lifecycle:
         """Make a graceful shutdown wait, within its timeout, until `drained` returns True."""
         self._drained = drained
 
-    def grace_s(self, timeout_s: float | None) -> float:
+    def grace_s(self, timeout_s: Duration | None) -> float:
         """Return how long a shutdown may take before it is forced."""
-        limit_s = self._shutdown_timeout_s if timeout_s is None else timeout_s
-        check_seconds("timeout", limit_s)
+        limit_s = self._shutdown_timeout_s if timeout_s is None else as_seconds("timeout", timeout_s)
         return min(max(0.0, limit_s), LONGEST_S)
 
     def stuck(self) -> Timeout:
@@ -204,7 +204,7 @@ class Lifecycle:
         if not self.stopped:
             self._core.hurry()
 
-    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Start the shutdown and wait for it.
 
         Raises:

@@ -10,7 +10,7 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
-from tenure.config import check_seconds, refuse
+from tenure.config import as_seconds, refuse
 from tenure.engine._runtime.lifecycle import LAST_CALL_S
 from tenure.engine._runtime.outcome import Code, timed_out
 from tenure.errors import NotLeader, Overloaded, ProposalRefused, Timeout
@@ -18,7 +18,7 @@ from tenure.errors import NotLeader, Overloaded, ProposalRefused, Timeout
 if TYPE_CHECKING:
     from tenure._host.python.completions import Claim, CompletionInbox
     from tenure._host.python.group_core import GroupCore
-    from tenure.config import Config
+    from tenure.config import Config, Duration
     from tenure.engine._membership.changes import GroupMembership
     from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.engine._runtime.outcome import Call, Outcome, Outcomes
@@ -70,12 +70,11 @@ class Submissions:
             raise refuse("data", "a command has at least one byte")
         return command
 
-    def limit_s(self, timeout_s: float | None) -> float:
+    def limit_s(self, timeout_s: Duration | None) -> float:
         """The time limit of a call in seconds."""
         if timeout_s is None:
             return self._config.call_timeout_s
-        check_seconds("timeout", timeout_s)
-        return timeout_s
+        return as_seconds("timeout", timeout_s)
 
     def member(self, target: int | None) -> int:
         """Convert the target of a leadership transfer to the core's form."""
@@ -121,7 +120,7 @@ class Submissions:
             self._lifecycle.check()
             raise
 
-    async def end(self, *, graceful: bool, timeout_s: float | None) -> None:
+    async def end(self, *, graceful: bool, timeout_s: Duration | None) -> None:
         """Close without blocking the running event loop."""
         import asyncio  # here, so that a keeper starts without it
 
@@ -149,7 +148,7 @@ class Submissions:
             except TimeoutError:
                 raise lifecycle.stuck() from None
 
-    def deadline_ns(self, timeout_s: float | None) -> int:
+    def deadline_ns(self, timeout_s: Duration | None) -> int:
         """Return the deadline of a call that begins now.
 
         Raises:
