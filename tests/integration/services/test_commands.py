@@ -1,7 +1,9 @@
-"""`tenure get`, `set`, `keys`, `watch`, `locks`, `serve --check`, and completion."""
+"""The commands for keys, locks and schedules, `serve --check`, and completion."""
 
 import json
 import subprocess
+import time
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from click.testing import CliRunner
@@ -26,6 +28,54 @@ def test_get_and_set(cluster, run):
     assert run("get", "blob", "--raw").stdout_bytes == bytes(range(256))
     missing = run("get", "none")
     assert (missing.exit_code, missing.output) == (1, "tenure: the key 'none' does not exist\n")
+
+
+def test_delete_and_ttl(cluster, run):
+    cluster.leader.set_many({"a": b"", "b": b"", "c": b""})
+    cluster.leader.expire("a", ex=1000)
+    assert 900 < float(run("ttl", "a").output) <= 1000
+    assert run("ttl", "b").output == "inf\n"
+    assert run("delete", "a", "b", "none").output == "2\n"
+    assert list(cluster.leader.keys()) == [b"c"]
+    assert [run(*one).exit_code for one in (("ttl", "a"), ("delete", "a"), ("delete",))] == [1, 1, 2]
+
+
+def test_schedules_shows_the_last_and_the_next_run(cluster, run):
+    assert run("schedules").output == "No schedule has been declared.\n"
+    ran = {"due_ms": 1_767_232_800_000, "state": "failed", "attempt": 2, "token": 7, "error": "no\n\x1b[2J"}
+    records = {
+        "daily": ran | {"every": "03:00", "tz": "Asia/Kolkata"},
+        "earlier release": ran,
+        "interval": ran | {"every": "900s", "tz": "UTC", "state": "new"},
+        "cron": ran | {"every": "0 0 1 1 *", "tz": "UTC"},
+        "odd": ran | {"every": [], "tz": 5},
+        "text": "text",
+    }
+    cluster.leader.json.set_many({f"tenure:schedule:{name}": one for name, one in records.items()})
+    rows = {row["name"]: row for row in map(json.loads, run("schedules", "--json").output.splitlines())}
+    now = datetime.now(UTC)
+    assert rows["daily"]["last_run"] == "2026-01-01T07:30:00+05:30"
+    assert rows["daily"]["next_run"].endswith("T03:00:00+05:30")
+    assert (rows["earlier release"]["last_run"], rows["odd"]["next_run"]) == ("2026-01-01T02:00:00+00:00", None)
+    assert rows["interval"]["last_run"] is None
+    assert abs(datetime.fromisoformat(rows["interval"]["next_run"]) - now) < timedelta(minutes=16)
+    assert rows["cron"]["next_run"].endswith("-01-01T00:00:00+00:00")
+    assert rows["text"]["state"] == "invalid"
+    lines = run("schedules").output.splitlines()
+    assert len(lines) == 1 + len(records)
+    assert lines[2].split() == [
+        "daily",
+        "03:00",
+        *map(rows["daily"].get, ["last_run", "state", "next_run"]),
+        "no\\n\\x1b[2J",
+    ]
+
+
+def test_schedules_asks_for_a_run_of_a_known_schedule(cluster, run):
+    cluster.leader.json["tenure:schedule:job"] = {"due_ms": 0, "state": "new", "attempt": 0, "token": 0, "error": None}
+    assert (run("schedules", "--run", "jbo").exit_code, run("schedules", "--run", "job").exit_code) == (1, 0)
+    ((key, asked_ms),) = cluster.leader.json.items("tenure:schedule-request:")
+    assert (key, asked_ms / 1000) == (b"tenure:schedule-request:job", pytest.approx(time.time(), abs=60))
 
 
 def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run):

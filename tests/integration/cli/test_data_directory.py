@@ -1,0 +1,148 @@
+"""The commands for keys on a data directory: shared, stopped, held by a process that does not share, or mistyped."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import socket
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+from tests.integration.cli import processes
+from tests.integration.sharing.workers import keepers, until
+from tests.ports import free_addresses
+
+import tenure
+from tenure.cli.app import app
+from tenure.engine._directory import members_file
+
+
+@pytest.fixture
+def directory(tmp_path):
+    yield tmp_path / "data"
+    until(lambda: not keepers(tmp_path))
+
+
+@pytest.fixture
+def run(directory):
+    """The variable names no member: the option must win over it."""
+    return lambda *arguments: CliRunner().invoke(
+        app, [*arguments, "--directory", str(directory)], env={"TENURE_REDIS": "no address"}
+    )
+
+
+@pytest.fixture
+def named():
+    return {"cluster": "shop", "member_id": 7, "members": free_addresses([7])}
+
+
+@pytest.mark.parametrize("has_name", [False, True])
+def test_every_command_opens_a_stopped_store(directory, run, named, has_name):
+    arguments = named if has_name else {}
+    with tenure.open(directory, **arguments) as store:
+        store.set_many({"a": b"1", "b": b"2"})
+    addresses = members_file.read(directory).addresses
+    for command, output in [
+        ("get a", "1\n"),
+        ("set c 3", ""),
+        ("delete b", "1\n"),
+        ("ttl c", "inf\n"),
+        ("keys", "a\nc\n"),
+        ("locks", "No lock is held.\n"),
+        ("schedules", "No schedule has been declared.\n"),
+    ]:
+        done = run(*command.split())
+        assert (done.exit_code, done.output) == (0, output)
+    assert members_file.read(directory).addresses == addresses
+    with tenure.open(directory, **arguments) as store:
+        assert dict(store.items()) == {b"a": b"1", b"c": b"3"}
+
+
+def test_a_command_attaches_to_a_shared_store_and_leaves_it_alone(directory, named):
+    with tenure.open(directory, shared=True, config=tenure.Config(max_unit_bytes=100), **named) as store:
+        term = store.engine.status().term
+        done = processes.tenure("set", "a", "1", "--directory", str(directory))
+        assert (done.returncode, done.stderr) == (0, "")
+        assert (store["a"], store.holder_pid, store.engine.status().term) == (b"1", os.getpid(), term)
+
+
+@pytest.mark.long
+def test_a_service_starts_with_its_own_settings_while_a_command_holds_the_member(directory, named):
+    tenure.open(directory, **named).close()
+    command = [*processes.TENURE, "watch", "--count", "1", "--json", "--directory", str(directory)]
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=processes.environment()
+    ) as watcher:
+        try:
+            assert "watching" in watcher.stderr.readline()
+            with tenure.open(directory, shared=True, redis="127.0.0.1:0", **named) as store:
+                until(lambda: store.engine.redis_address)
+                store["a"] = b"1"
+                assert json.loads(watcher.stdout.readline())["key"] == "a"
+                assert watcher.wait(30) == 0
+                assert store["a"] == b"1"
+        finally:
+            watcher.kill()
+
+
+def test_a_mistyped_directory_gets_no_store(directory, run):
+    assert (run("set", "a", "1").exit_code, directory.exists()) == (2, False)
+    directory.mkdir()
+    done = run("set", "a", "1")
+    assert (done.exit_code, list(directory.iterdir())) == (1, [])
+    assert "holds no store" in done.output
+
+
+def test_exactly_one_way_is_needed(directory, run):
+    directory.mkdir()
+    for done in (run("keys", "--redis", "no address"), CliRunner().invoke(app, ["keys"], env={"TENURE_REDIS": None})):
+        assert (done.exit_code, "either --redis or --directory" in done.output) == (2, True)
+
+
+def test_a_store_that_is_not_shared_is_explained(directory, run):
+    with tenure.open(directory) as store:
+        done = run("set", "a", "1")
+        assert (done.exit_code, "--redis" in done.output, "shared=True" in done.output) == (1, True, True)
+        assert store.get("a") is None
+
+
+@pytest.mark.long
+def test_a_stopped_member_needs_a_majority(tmp_path, directory, run):
+    group = {"cluster": "shop", "members": free_addresses([1, 2])}
+    with tenure.open(tmp_path / "other", member_id=2, **group):
+        with tenure.open(directory, member_id=1, **group) as store:
+            store.set("a", b"1", timeout=40)
+        assert run("set", "a", "2", "--timeout", "40").exit_code == 0
+    for command in (["get", "a"], ["watch"]):
+        done = run(*command, "--timeout", "0.1")
+        assert (done.exit_code, "Start a majority" in done.output) == (1, True)
+
+
+def test_a_sole_member_needs_neither_its_port_nor_its_secret(directory, run, named):
+    tenure.open(directory, **named).close()
+    with socket.create_server(("127.0.0.1", int(named["members"][7].rpartition(":")[2]))):
+        assert run("set", "a", "1").exit_code == 0
+    roster = members_file.read(directory)
+    public = dataclasses.replace(roster.entries[0], address="192.0.2.1:7101")  # its own: it is never dialled
+    members_file.write(directory, dataclasses.replace(roster, entries=(public,)))
+    assert run("get", "a").output == "1\n"
+    assert members_file.read(directory).addresses == {7: public.address}
+
+
+def test_a_member_that_cannot_join_its_group_is_explained(directory, run):
+    members = free_addresses([1, 2])
+    tenure.open(directory, cluster="shop", members=members).close()
+    with socket.create_server(("127.0.0.1", int(members[1].rpartition(":")[2]))):
+        done = run("get", "a")
+    assert (done.exit_code, "Start the service" in done.output) == (1, True)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_root_leaves_only_files_of_the_services_user(directory, run):
+    tenure.open(directory).close()
+    for path in (directory, *directory.rglob("*")):
+        os.chown(path, 4321, 4321)
+    assert run("set", "a", "1").exit_code == 0
+    assert {path.stat().st_uid for path in directory.rglob("*")} == {4321}
