@@ -6,7 +6,7 @@ import sys
 from dataclasses import dataclass, field
 
 from tests.faults.previous import releases
-from tests.release_check.programs import REDIS_8, VALKEY, Program, python
+from tests.release_check.programs import MOD_WSGI, REDIS_8, VALKEY, Program, python
 
 PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
 PYTEST = (sys.executable, "-m", "pytest")
@@ -27,8 +27,12 @@ class Step:
 def long() -> list[Step]:
     """The tests that need another build or server are left to the parts that have it."""
     elsewhere = "--ignore tests/faults/test_mixed_versions.py --ignore tests/faults/test_first_version.py"
-    arguments = f"PYTEST_ARGS={elsewhere} -m 'not other_server'"
-    return [Step("all shares", (*MAKE, "--old-file=build", "long", "SHARE=1", arguments))]
+    arguments = f"PYTEST_ARGS={elsewhere} -m 'not other_server' -k 'not mod_wsgi'"
+    in_apache = (*PYTEST, "tests/integration/hosts", "-k", "mod_wsgi")
+    return [
+        Step("all shares", (*MAKE, "--old-file=build", "long", "SHARE=1", arguments)),
+        Step("in Apache", in_apache, program=MOD_WSGI, variables={"TENURE_MOD_WSGI": PROGRAM}),
+    ]
 
 
 def mixed() -> list[Step]:

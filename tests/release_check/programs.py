@@ -2,7 +2,7 @@
 
 A program on PATH is taken if it runs there and is the right version: a name alone may be a stub of a version manager.
 Otherwise micromamba installs it from conda-forge into an environment of its own below `build/programs`, or below the
-folder that TENURE_PROGRAMS names.
+folder that TENURE_PROGRAMS names. What must be compiled for this interpreter comes from pip, into such an environment.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,6 +38,7 @@ class Program:
     package: str
     arguments: tuple[str, ...]  # that make it print its version
     version: str  # a pattern for what it prints
+    from_pip: bool = False
 
     def runs_at(self, path: str | Path) -> bool:
         try:
@@ -53,6 +55,15 @@ def python(version: str) -> Program:
 
 REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
+# The module runs only under the Python that it was built for. Without the system's Apache, pip compiles one, too.
+MOD_WSGI = Program(
+    f"mod_wsgi-{sys.implementation.cache_tag}",
+    "mod_wsgi-express",
+    "mod-wsgi" if shutil.which("apxs") else "mod-wsgi-standalone",
+    ("module-location",),
+    re.escape(sys.implementation.cache_tag),
+    from_pip=True,
+)
 
 
 def programs_folder() -> Path:
@@ -69,10 +80,16 @@ def locate(program: Program) -> Path:
     path = folder / program.name / "bin" / program.command
     with one_at_a_time(folder / f"{program.name}.lock"):
         if not program.runs_at(path):
-            install(program.package, folder / program.name)
+            (install_from_pip if program.from_pip else install)(program.package, folder / program.name)
             if not program.runs_at(path):
                 raise Missing(f"{program.package} was installed, but {path} does not run or has another version")
     return path
+
+
+def install_from_pip(package: str, environment: Path) -> None:
+    print(f"installing {package} into {environment}", flush=True)
+    run_installer("venv", package, [sys.executable, "-m", "venv", "--clear", str(environment)])
+    run_installer("pip", package, [str(environment / "bin" / "python"), "-m", "pip", "install", "--quiet", package])
 
 
 def install(package: str, environment: Path) -> None:
@@ -81,10 +98,14 @@ def install(package: str, environment: Path) -> None:
     print(f"installing {package} into {environment}", flush=True)
     command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(environment)]
     command += ["--override-channels", "--channel", "conda-forge", package]
+    run_installer("micromamba", package, command)
+
+
+def run_installer(name: str, package: str, command: list[str]) -> None:
     try:
         subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True)
     except subprocess.CalledProcessError as error:
         last_line = error.stderr.strip().rpartition("\n")[2].strip()
-        raise Missing(f"micromamba could not install {package}: {last_line}") from None
+        raise Missing(f"{name} could not install {package}: {last_line}") from None
     except subprocess.TimeoutExpired:
-        raise Missing(f"micromamba did not install {package} within {INSTALL_S} s") from None
+        raise Missing(f"{name} did not install {package} within {INSTALL_S} s") from None

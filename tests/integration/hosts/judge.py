@@ -1,0 +1,159 @@
+"""The one judge: it takes a server through a start, a recycled worker, a reload and a stop, and checks all answers."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.integration.hosts.servers import Dropped, is_running
+from tests.integration.sharing.workers import keepers, until
+
+CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
+FIRST_RUN_S = 2.0  # a process takes no run before that
+LONG_TTL_S = 600  # longer than any test, so only a release frees a lock in time
+SHORT_TTL_S = 2
+
+
+class Judge:
+    """`opening` has the function of `tenure` that gives the application its store, its arguments and its options."""
+
+    def __init__(self, server, opening):
+        self.server, self.host = server, server.host
+        self.visits = []
+        self.dropped = []
+        self._names = map(str, itertools.count())
+        self._published = 0
+        self._seen = {}  # by each process's watch
+        ttl_s = LONG_TTL_S if self.host.exits_in_order else SHORT_TTL_S
+        (server.folder / "store.json").write_text(json.dumps(opening | {"ttl": ttl_s}))
+
+    def ask(self, *call):
+        answer = self.server.ask(*call)
+        assert "error" not in answer, answer["error"]
+        return answer
+
+    def diary(self, name):
+        file = self.server.folder / name
+        return [json.loads(line) for line in file.read_text().split("\n")[:-1]] if file.exists() else []
+
+    def visit(self, name):
+        answer = self.ask("visit", name)
+        self.visits.append(answer)
+        assert (answer["echo"], answer["large"]) == (name, True)
+        return answer
+
+    def visit_together(self):
+        with ThreadPoolExecutor(6) as pool:
+            return list(pool.map(self.visit, itertools.islice(self._names, 6)))
+
+    @contextlib.contextmanager
+    def under_load(self):
+        """A server may drop a connection while it replaces a worker."""
+        is_over = threading.Event()
+
+        def load():
+            while not is_over.wait(0.02):
+                try:
+                    self.visit(name := next(self._names))
+                except Dropped:
+                    self.dropped.append(name)
+
+        with ThreadPoolExecutor(1) as pool:
+            loading = pool.submit(load)
+            try:
+                yield
+            finally:
+                is_over.set()
+            loading.result()
+
+    # -------------------------------------------------------------------------------------------------- single checks
+
+    def workers_show(self, colour, sizes):
+        """Visit until every worker has shown these flags. Returns the workers."""
+        showing = set()
+
+        def have_all():
+            for answer in self.visit_together():
+                if answer["flags"][0] == colour:
+                    assert answer["flags"][1] in sizes
+                    showing.add(answer["pid"])
+            return len(showing) >= self.host.workers
+
+        until(have_all)
+        return showing
+
+    def watches_miss_nothing(self):
+        for _ in range(4):
+            self._published += 1
+            answer = self.ask("publish", self._published)
+            seen = self._seen.setdefault(answer["pid"], [])
+            seen += answer["seen"]
+            assert seen == list(range(seen[0], self._published + 1))
+
+    def schedule_goes_on(self):
+        """No request helps it."""
+        since = time.monotonic()
+        until(lambda: any(run["at"] > since for run in self.diary("runs")))
+
+    def role_is_taken(self, former_token):
+        answer = until(lambda: (found := self.ask("claim"))["token"] and found)
+        assert answer["token"] > former_token
+        return answer
+
+    # ------------------------------------------------------------------------------------------------------ the story
+
+    def run(self):
+        self.server.start()
+        self.workers_show("red", {1})
+        assert self.ask("set_flags", "green", 2)["flags"] == ["green", 2]
+        self.workers_show("green", {2})
+        self.watches_miss_nothing()
+        self.schedule_goes_on()
+        chief = self.role_is_taken(0)
+
+        # From here on a flag is mistyped. A process keeps its last valid value, and a new one has the default.
+        assert self.ask("set_flags", "blue", "many")["flags"] == ["blue", 2]
+        with self.under_load():
+            self.server.recycle(chief["pid"])
+            until(lambda: not is_running(chief["pid"]))
+        workers = self.workers_show("blue", {1, 2})
+        chief = self.role_is_taken(chief["token"])
+
+        with self.under_load():
+            self.server.reload()
+            until(lambda: not any(map(is_running, {*workers, chief["pid"]})))
+        self.ask("set_flags", "white", 3)
+        workers = self.workers_show("white", {3})
+        self.watches_miss_nothing()
+        self.schedule_goes_on()
+        self.role_is_taken(chief["token"])
+
+        self.server.stop()
+        until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder))
+
+    def check_what_is_left(self, store):
+        """`store` is the application's, opened after the server has stopped."""
+        for field, key in (("count", "visits"), ("entry", "ledger")):
+            numbers = [one[field] for one in self.visits]
+            assert len(set(numbers)) == len(numbers)
+            assert len(numbers) <= max(numbers) <= int(store[key]) <= len(numbers) + len(self.dropped)
+        tokens = [one["token"] for one in sorted(self.visits, key=lambda one: one["entry"])]
+        assert tokens == sorted(set(tokens))
+        assert sum(one["small"] for one in self.visits) == 5
+
+        runs = self.diary("runs")
+        assert len({(run["due"], run["attempt"]) for run in runs}) == len(runs)
+        assert runs[0]["at"] >= self.diary("imports")[0]["at"] + FIRST_RUN_S
+        assert store.json["tenure:schedule:tick"]["state"] != "failed"
+        if not self.host.main_runs_jobs:
+            assert not {run["pid"] for run in runs} & {main.pid for main in self.server.mains}
+
+        timeout_s = 0 if self.host.exits_in_order else 30
+        with store.lock("ledger", timeout=timeout_s), store.elected("chief", timeout=timeout_s):
+            pass
+        assert not CRASH.search(self.server.log.read_text(errors="replace"))

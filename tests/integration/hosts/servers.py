@@ -1,0 +1,157 @@
+"""Starts, asks, reloads and stops the server of one row of `table.py`."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import itertools
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+from tests.integration.sharing.workers import until
+from tests.ports import free_port
+
+import tenure
+
+ANSWER_S = 40
+
+
+class Dropped(Exception):
+    """The server has closed the connection without an answer. The application may have seen the request."""
+
+
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
+class Server(contextlib.ExitStack):
+    """Leaving its block kills whatever is left of it."""
+
+    programs = Path(__file__).with_name("programs")  # they are copied into its folder
+
+    def __init__(self, host, folder):
+        super().__init__()
+        self.host, self.folder, self.port = host, folder, free_port()
+        self.log = folder / "log"
+        self.mains = []  # the newest is last
+        shutil.copytree(self.programs, folder, dirs_exist_ok=True)
+
+    def start(self):
+        facts = {"python": sys.executable, "port": self.port, "folder": self.folder}
+        # uWSGI after a reload, and Apache, run outside the virtual environment.
+        path = [self.folder, Path(tenure.__file__).parents[1], sysconfig.get_path("platlib")]
+        path += filter(None, [os.environ.get("PYTHONPATH")])
+        with self.log.open("a") as log:
+            main = subprocess.Popen(
+                [word.format_map(facts) for word in shlex.split(self.host.command)],
+                cwd=self.folder,
+                env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, path))},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        self.mains.append(main)
+        self.callback(self._kill, main)
+
+    def _kill(self, main):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(main.pid, signal.SIGKILL)
+        main.wait()
+
+    def recycle(self, worker):
+        if self.host.recycle is None:
+            self.reload()
+        else:
+            os.kill(worker, self.host.recycle)
+
+    def reload(self):
+        old = self.mains[-1]
+        if self.host.reload is None:
+            self.start()
+            self._stop(old)
+        else:
+            old.send_signal(self.host.reload)
+
+    def stop(self):
+        self._stop(self.mains[-1])
+
+    def _stop(self, main):
+        main.send_signal(self.host.stop)
+        assert main.wait(ANSWER_S) == 0
+
+    def ask(self, *call):
+        """Return the application's answer to one of its calls."""
+        raise NotImplementedError
+
+
+class WebServer(Server):
+    def ask(self, *call):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWER_S)) as connection:
+            try:
+                until(lambda: self._connects(connection))
+                connection.request("GET", "/", headers={"Call": json.dumps(call)})
+                response = connection.getresponse()
+                body = response.read()
+            except ConnectionError as error:
+                raise Dropped from error
+        assert response.status == 200, body
+        return json.loads(body)
+
+    def _connects(self, connection):
+        assert self.mains[-1].poll() is None, "the server has ended"
+        with contextlib.suppress(ConnectionRefusedError):
+            connection.connect()
+        return connection.sock
+
+
+class QueueWorker(Server):
+    """Its broker is a store of its own, which the application does not use."""
+
+    def __init__(self, host, folder):
+        super().__init__(host, folder)
+        self.enter_context(tenure.open(folder / "broker", redis=f"127.0.0.1:{self.port}"))
+        self._numbers = itertools.count()
+
+    def ask(self, *call):
+        reply = self.folder / f"reply-{next(self._numbers)}"
+        self.enqueue([reply.name, *call])
+        until(reply.exists, ANSWER_S)
+        return json.loads(reply.read_text())
+
+    def enqueue(self, arguments):
+        raise NotImplementedError
+
+
+class CeleryWorker(QueueWorker):
+    def __init__(self, host, folder):
+        from celery import Celery
+
+        super().__init__(host, folder)
+        self._client = self.enter_context(Celery(broker=f"redis://127.0.0.1:{self.port}", set_as_current=False))
+
+    def enqueue(self, arguments):
+        with self._client.connection_for_write() as connection:
+            self._client.send_task("job", arguments, connection=connection, ignore_result=True)
+
+
+class RqWorker(QueueWorker):
+    def enqueue(self, arguments):
+        import redis
+        import rq
+
+        with redis.Redis("127.0.0.1", self.port) as connection:
+            rq.Queue(connection=connection).enqueue("application.job", *arguments)
+
+    def recycle(self, worker):
+        """The process of a job has ended with it."""

@@ -1,0 +1,49 @@
+"""One application, with every kind of store, in every host of `table.py`. The servers are the real ones."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from tests.integration.hosts.judge import Judge
+from tests.integration.hosts.table import HOSTS
+
+import tenure
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(240), pytest.mark.uninstrumented]
+
+IN_EVERY_SHARE = {(host, "shared") for host in ("uwsgi", "gunicorn-gevent-preload", "uvicorn", "celery-prefork")}
+
+
+@contextlib.contextmanager
+def shared(directory):
+    yield {"call": "open", "arguments": [str(directory)], "options": {"shared": True}}
+
+
+@contextlib.contextmanager
+def connect(directory):
+    with tenure.open(directory, redis="127.0.0.1:0") as member:
+        yield {"call": "connect", "arguments": [member.engine.redis_address], "options": {}}
+
+
+STORES = {"shared": shared, "connect": connect}
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        pytest.param(name, kind, marks=[pytest.mark.every_share] if (name, kind) in IN_EVERY_SHARE else [])
+        for name in HOSTS
+        for kind in STORES
+    ],
+)
+def test_the_application_is_a_good_guest(tmp_path, name, kind):
+    host = HOSTS[name]
+    if not host.is_installed():
+        pytest.skip(f"{host.needs} is not installed")
+    with STORES[kind](tmp_path / "data") as opening, host.server(host, tmp_path) as server:
+        server.callback(lambda: print(server.log.read_text(errors="replace")[-20_000:]))
+        judge = Judge(server, opening)
+        judge.run()
+        with getattr(tenure, opening["call"])(*opening["arguments"], **opening["options"]) as store:
+            judge.check_what_is_left(store)
