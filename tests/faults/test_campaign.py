@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import subprocess
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 from tests.slowness import fast_enough
 from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
+from tests.soak.guests import campaign as guests
 from tests.soak.hosts import campaign as hosts
 
 
@@ -57,3 +59,17 @@ def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: 
     print(result)
     assert not result.wrong, "\n\n".join(result.wrong)
     assert min(result.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.timeout(300)
+def test_workers_outlast_typos_alarms_and_restarts(tmp_path: Path, seed: int) -> None:
+    """Fails when a worker hangs or exits, or a flag does not reach a process whose member follows the leader."""
+    pytest.importorskip("gunicorn")
+    result = guests.run(tmp_path, seconds=30.0, seed=seed)
+    print(result)
+    assert not result.wrong, "\n\n".join(result.wrong)
+    assert math.inf not in result.delays_s
+    fast_enough(len(result.delays_s) > 100 and result.counts["alarms"] > 20, "too little was done")
+    fast_enough(not result.late, f"{result.late} flags arrived late")

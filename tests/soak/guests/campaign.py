@@ -1,0 +1,216 @@
+"""Three machines with four gunicorn workers each, under mistyped flags, alarms, stopped members, reloads and restarts.
+
+No process may hang or exit by itself. A flag must arrive within `ARRIVAL_S` of its acknowledged write, in every process
+whose member follows the leader. A member counts as following if it was up to date before the write, and has the same
+process, term and leader after it. All processes share one monotonic clock.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import itertools
+import math
+import os
+import random
+import re
+import signal
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+
+from tests.integration.hosts.servers import Dropped
+from tests.integration.sharing.workers import keepers, until
+from tests.ports import free_addresses
+from tests.soak.guests.machine import WORKERS, Machine
+
+ARRIVAL_S = 0.1
+SETTLED_S = 1.0  # after which a new member's processes have attached to it
+CRASH = re.compile(r"WORKER TIMEOUT|Fatal Python error|Worker failed to boot|was sent SIG(?!TERM|HUP)|exited with code")
+
+
+@dataclass
+class Result:
+    """`wrong` has the hangs, exits and errors. A delay is infinite if its flag never arrived."""
+
+    seconds: float = 0.0
+    counts: collections.Counter = field(default_factory=collections.Counter)
+    delays_s: list[float] = field(default_factory=list)
+    longest_request_s: float = 0.0
+    wrong: list[str] = field(default_factory=list)
+
+    @property
+    def late(self):
+        return sum(delay_s > ARRIVAL_S for delay_s in self.delays_s)
+
+    def __str__(self):
+        ordered = sorted(self.delays_s) or [math.nan]
+        median, high, longest = (ordered[int(share * (len(ordered) - 1))] * 1000 for share in (0.5, 0.99, 1))
+        return "\n".join(
+            [
+                f"{self.seconds:.0f} s: " + ", ".join(f"{count} {name}" for name, count in sorted(self.counts.items())),
+                f"{len(self.delays_s)} arrivals of flags, {self.late} of them later than {ARRIVAL_S} s",
+                f"their delay: median {median:.0f} ms, 99% {high:.0f} ms, longest {longest:.0f} ms",
+                f"the longest request took {self.longest_request_s:.1f} s",
+                *(self.wrong or ["no process hung or exited"]),
+            ]
+        )
+
+
+class Campaign:
+    def __init__(self, machines, seed):
+        self.machines, self.random, self.result = machines, random.Random(seed), Result()
+        self.is_over = threading.Event()
+        self.writes = []  # the serial, when it was acknowledged, and the machines that followed the leader
+        self.committed = 0  # by the leader, before the previous write
+        self.answers = collections.Counter()  # that no call was refused in, by process
+
+    def ask(self, machine, *call):
+        """Returns None if the machine is being stopped or reloaded, and has not answered."""
+        workers, begun = machine.workers, time.monotonic()
+        try:
+            answer = machine.ask(*call) if workers or machine.mains[-1].returncode is None else None
+        except (Dropped, AssertionError):
+            if workers and machine.workers is workers:
+                raise
+            return None
+        self.result.longest_request_s = max(self.result.longest_request_s, time.monotonic() - begun)
+        assert answer is None or "error" not in answer, answer["error"]
+        return answer
+
+    def until_over(self, step):
+        try:
+            while not self.is_over.wait(0.05):
+                step()
+        except Exception:  # noqa: BLE001 - the result has it
+            self.result.wrong.append(traceback.format_exc())
+            self.is_over.set()
+
+    def work(self, machine):
+        if answer := self.ask(machine, "work"):
+            self.result.counts.update({"requests": 1, "alarms": answer["alarms"], "refusals": bool(answer["refused"])})
+            self.answers[answer["pid"]] += not answer["refused"]
+
+    def write_flag(self, serials):
+        before = {one: status for one in self.machines if (status := one.status()) and status.get("leader")}
+        leader = next((one for one, status in before.items() if status["state"] == "leader"), None)
+        if leader is None:
+            return
+        answer = self.ask(list(before)[(serial := next(serials)) % len(before)], "write", "serial", serial)
+        if not answer or answer["at"] is None:
+            return
+        time.sleep(ARRIVAL_S)
+
+        def follows(machine):
+            first, then = before[machine], machine.status() or {}
+            is_same = all(first[name] == then.get(name) for name in ("pid", "started_ns", "term", "leader"))
+            is_current = first["applied_index"] >= self.committed and first["uptime_s"] > SETTLED_S
+            return is_same and is_current and first["term"] == before[leader]["term"]
+
+        following = list(filter(follows, before))
+        if leader in following:
+            self.writes.append((serial, answer["at"], following))
+        self.committed = before[leader]["commit_index"]
+
+    # ---------------------------------------------------------------------------------------------------------- faults
+
+    def mistyped_flags(self):
+        """The typo stays through the next faults, so that new workers meet it."""
+        for value in (self.random.randrange(2, 100), self.random.choice(["many", None, [], 1.5])):
+            until(lambda value=value: self.ask(self.random.choice(self.machines), "write", "size", value)["at"])
+
+    def stopped_members(self):
+        holder = until(self.random.choice(self.machines).status)["pid"]
+        os.kill(holder, signal.SIGSTOP)
+        try:
+            time.sleep(self.random.uniform(1, 4))
+        finally:
+            os.kill(holder, signal.SIGCONT)
+
+    def reloads(self):
+        machine = self.random.choice(self.machines)
+        machine.renew(machine.reload)
+
+    def staggered_starts(self):
+        """The first machine must serve without a majority."""
+        for machine in self.machines:
+            machine.check_workers()
+            machine.workers = set()
+            machine.stop()
+        self.start()
+
+    def start(self):
+        for machine in self.random.sample(self.machines, len(self.machines)):
+            machine.renew(machine.start)
+            assert isinstance(self.ask(machine, "read")["size"], int)
+            time.sleep(self.random.uniform(0, 1))
+
+    def run(self, seconds):
+        """Each fault comes at least once."""
+        self.start()
+        begun, serials = time.monotonic(), itertools.count(1)
+        steps = [lambda: self.write_flag(serials), *(lambda one=one: self.work(one) for one in self.machines)]
+        with ThreadPoolExecutor(len(steps)) as pool:
+            try:
+                for step in steps:
+                    pool.submit(self.until_over, step)
+                faults = [self.mistyped_flags, self.stopped_members, self.reloads, self.staggered_starts]
+                for number, fault in enumerate(itertools.cycle(faults)):
+                    if self.is_over.is_set() or (number >= len(faults) and time.monotonic() > begun + seconds):
+                        break
+                    fault()
+                    self.result.counts[fault.__name__.replace("_", " ")] += 1
+                    self.is_over.wait(self.random.uniform(2, 4))
+                    for machine in self.machines:
+                        machine.check_workers()
+            finally:
+                self.is_over.set()
+        self.result.seconds = time.monotonic() - begun
+        self.finish()
+
+    def finish(self):
+        """Whatever the alarms have interrupted, every call must work again in every worker."""
+        self.answers.clear()
+        with ThreadPoolExecutor(WORKERS) as pool:
+            for machine in self.machines:
+                until(
+                    lambda one=machine: (
+                        [*pool.map(self.work, [one] * WORKERS)] and all(map(self.answers.get, one.workers))
+                    )
+                )
+        for machine in self.machines:
+            machine.check_workers()
+            machine.stop()
+            if found := CRASH.search(machine.log.read_text(errors="replace")):
+                self.result.wrong.append(f"the log of machine {machine.id} says: {found[0]}")
+            self.result.delays_s += delays_s(machine, self.writes)
+            self.result.counts["scheduled runs"] += sum(one["event"] == "run" for one in machine.diary())
+
+
+def delays_s(machine, writes):
+    """Yield how long each write took to reach each worker that ran from before it until it was overdue."""
+    by_process = collections.defaultdict(list)
+    for one in machine.diary():
+        by_process[one["pid"]].append(one)
+    for events in by_process.values():
+        flags = [one for one in events if one["event"] == "flag"]
+        ended = next((one["at"] for one in events if one["event"] == "end"), math.inf)
+        for serial, written, following in writes if flags else ():
+            if machine in following and flags[0]["at"] < written < ended - ARRIVAL_S:
+                arrived = next((one["at"] for one in flags if one["serial"] >= serial), math.inf)
+                yield max(0.0, arrived - written)
+
+
+def run(folder, *, seconds, seed):
+    members, admins = free_addresses([1, 2, 3]), free_addresses([1, 2, 3])
+    with contextlib.ExitStack() as stack:
+        machines = [stack.enter_context(Machine(folder / str(id), id, members, admins[id])) for id in members]
+        campaign = Campaign(machines, seed)
+        try:
+            campaign.run(seconds)
+        except Exception:  # noqa: BLE001 - the result has it
+            campaign.result.wrong.append(traceback.format_exc())
+    until(lambda: not keepers(folder))
+    return campaign.result

@@ -1,0 +1,59 @@
+"""One machine of the campaign: gunicorn with four workers, which share a member."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from tests.integration.hosts.servers import WebServer, is_running
+from tests.integration.hosts.table import Host
+from tests.integration.sharing.workers import until
+
+from tenure.admin import ask_status
+from tenure.errors import TenureError
+
+WORKERS = 4
+COMMAND = f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}} -w {WORKERS} --timeout 30"
+
+
+class Machine(WebServer):
+    """The second one imports the application before it forks.
+
+    Attributes:
+        workers: the processes that must be running; empty while the campaign replaces them.
+    """
+
+    programs = Path(__file__).with_name("programs")
+
+    def __init__(self, folder, id, members, admin):
+        super().__init__(Host("gunicorn", COMMAND + (" --preload" if id == 2 else "")), folder)
+        self.id, self.admin = id, admin
+        self.workers = set()
+        given = {"cluster": "guests", "member_id": id, "members": list(members.items()), "admin": admin}
+        (folder / "machine.json").write_text(json.dumps(given))
+        (folder / "diary").touch()
+
+    def diary(self):
+        return [json.loads(line) for line in (self.folder / "diary").read_text().split("\n")[:-1]]
+
+    def begun(self):
+        return {one["pid"] for one in self.diary() if one["event"] == "begin"}
+
+    def renew(self, how):
+        """Start or reload it, and wait until the new workers have begun and the old ones have gone."""
+        before, old, self.workers = self.begun(), self.workers, set()
+        how()
+        until(lambda: len(self.begun() - before) >= WORKERS and not any(map(is_running, old)))
+        self.workers = self.begun() - before
+        assert len(self.workers) == WORKERS, f"a new worker of machine {self.id} has exited"
+
+    def check_workers(self):
+        gone = [pid for pid in self.workers if not is_running(pid)]
+        assert not gone, f"the workers {gone} of machine {self.id} have exited"
+
+    def status(self):
+        """Its member's, or None."""
+        try:
+            return ask_status(self.admin, timeout=0.3)
+        except (TenureError, OSError):
+            return None

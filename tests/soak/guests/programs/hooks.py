@@ -1,0 +1,12 @@
+"""gunicorn's settings: each worker notes when it begins and when it ends."""
+
+import sys
+
+
+def post_worker_init(worker):
+    sys.modules["service"].begin()
+
+
+def worker_exit(server, worker):
+    if service := sys.modules.get("service"):
+        service.note(event="end")
