@@ -79,6 +79,11 @@ cdef class Snapshot:
         """The group's time as recorded in this state."""
         return self.root(0).time_ms
 
+    @property
+    def now_ms(self) -> int:
+        """The group's time now, by this machine's clock."""
+        return group_time_ms(self.view.shared)
+
     def is_settled(self, uint32_t database=0) -> bool:
         """Whether none of its keys has expired by this machine's clock alone."""
         return self.overdue_ms(database) == 0

@@ -27,15 +27,17 @@ LONGEST_S = 2e6  # a socket counts its timeout in 31 bits of milliseconds
 DEFECT = 500
 
 
-def ask_status(address: str, *, timeout: Duration = 2.0, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
-    """The status of the member whose admin endpoint listens on `address`.
+def ask_status(
+    address: str, *, timeout: Duration = 2.0, tls: ssl.SSLContext | None = None, token: str | None = None
+) -> dict[str, Any]:
+    """The status of the member whose admin endpoint listens on `address`. With its `token`, problems name their keys.
 
     Raises:
         ConnectionError: the connection failed.
         Timeout: no answer came in time.
         ProtocolError: the server is not a tenure member.
     """
-    status, answer = exchange(address, "GET", "/status", timeout=as_seconds("timeout", timeout), tls=tls)
+    status, answer = exchange(address, "GET", "/status", timeout=as_seconds("timeout", timeout), token=token, tls=tls)
     if status != 200:
         raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint")
     if "member_id" not in answer:

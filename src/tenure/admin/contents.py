@@ -1,4 +1,4 @@
-"""Keys, flags and locks as the admin page shows them.
+"""Keys, flags, locks and the problems of running processes, as the admin page shows them.
 
 Listings come from this member's own memory without asking a quorum: they must work during an outage, and viewing them
 must not change the latencies that the page reports. Each answer has a bounded size, however large the keys and values
@@ -11,7 +11,9 @@ import logging
 import struct
 from typing import TYPE_CHECKING, Any
 
+from tenure._api import problems
 from tenure._api.commands import outcome
+from tenure._api.holders import held_from
 from tenure._api.locks.claims import ROLE
 from tenure._api.snapshots import span
 from tenure._redis import codec
@@ -21,8 +23,10 @@ from tenure.admin import wire
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
+    from tenure._api.holders import Held
+    from tenure._store.held_state import Snapshot
     from tenure.coordinator.coordinator import Coordinator
 
 __all__: list[str] = []
@@ -34,7 +38,15 @@ READ_BYTES = 1024  # of each key, value and element
 SHOWN_CHARACTERS = 300  # of a value
 SWITCH_S = 4.0  # less than the time that the server allows a request
 LOCK_PREFIX = b"lock"
-LOCK_RANGE = span(LOCK_PREFIX, None, None)
+# A name that begins with a zero byte is tenure's own, except for those of roles. The first range has the empty name.
+USERS_LOCKS = (
+    (LOCK_PREFIX, LOCK_PREFIX + b"\0"),
+    span(LOCK_PREFIX + ROLE, None, None),
+    span(LOCK_PREFIX, LOCK_PREFIX + b"\1", None),
+)
+LOCK_VALUE = struct.Struct("=QQq")  # the token, the holder, and the time of the grant if a note follows
+LOCK_BYTES = 2048  # more than any name or value of a lock
+PROBLEMS_OF_A_KIND = 10
 TYPES = {1: "string", 2: "list", 3: "set", 4: "sorted set", 5: "hash", 6: "stream"}  # `Type` of _store/elements.pxd
 FLAGS = {b"true": True, b"false": False}
 JSON_SPACE = b" \t\r\n"
@@ -120,27 +132,60 @@ def switch_flag(coordinator: Coordinator, request: Mapping[str, Any], client: st
 
 def count_locks(coordinator: Coordinator) -> int:
     """How many locks and elected roles are held."""
-    return store_of(coordinator).hold().count(*LOCK_RANGE, OWN)
+    state = store_of(coordinator).hold()
+    return sum(state.count(*names, OWN) for names in USERS_LOCKS)
 
 
 def list_locks(coordinator: Coordinator, request: Mapping[str, Any]) -> dict[str, Any]:
-    """The first locks that are held, in the order of their names."""
+    """The first roles and locks that are held, in the order of their names."""
     wire.fields(request)
     state = store_of(coordinator).hold()
-    locks = []
-    for one in state.describe(*LOCK_RANGE, 0, PAGE_SIZE, READ_BYTES, OWN):
-        name = one["key"].removeprefix(LOCK_PREFIX)
-        token, holder = struct.unpack_from("=QQ", one["value"])  # `Held` of _store/locks.pyx
-        locks.append(
-            {
-                "name": readable(name.removeprefix(ROLE)),
-                "kind": "elected role" if name.startswith(ROLE) else "lock",
-                "holder": f"{holder:016x}",
-                "token": token,
-                "ttl_ms": one["ttl_ms"],
-            }
-        )
-    return {"locks": locks, "total": state.count(*LOCK_RANGE, OWN), "page_size": PAGE_SIZE}
+    found = [one for names in USERS_LOCKS for one in locks_in(state, names, PAGE_SIZE)]
+    locks = [
+        {
+            "name": readable(held.name.removeprefix(ROLE)),
+            "kind": "elected role" if held.name.startswith(ROLE) else "lock",
+            "holder": f"{holder:016x}",
+            "host": None if held.host is None else readable(held.host.encode()),
+            "pid": held.pid,
+            "age_s": None if held.pid is None else held.age_s,
+            "token": held.token,
+            "ttl_ms": round(held.left_s * 1000),
+        }
+        for holder, held in found[:PAGE_SIZE]
+    ]
+    return {"locks": locks, "total": count_locks(coordinator), "page_size": PAGE_SIZE}
+
+
+def locks_in(state: Snapshot, names: tuple[bytes, bytes | None], limit: int) -> Iterator[tuple[int, Held]]:
+    """The first locks of a range, each after its holder's id. _store/locks.pxd describes their values."""
+    for one in state.describe(*names, 0, limit, LOCK_BYTES, OWN):
+        value, name = one["value"], one["key"].removeprefix(LOCK_PREFIX)
+        token, holder, granted_ms = LOCK_VALUE.unpack_from(value.ljust(LOCK_VALUE.size, b"\0"))
+        age_ms = max(0, state.now_ms - granted_ms)
+        yield holder, held_from([name, token, one["ttl_ms"], age_ms, value[LOCK_VALUE.size :]])
+
+
+def problems_json(coordinator: Coordinator, *, shows_names: bool) -> dict[str, Any]:
+    """The fields of a report about the problems that running processes have posted.
+
+    Subjects and messages name keys and locks, so they are left out without `shows_names`.
+    """
+    state = store_of(coordinator).hold()
+    ranges = {
+        kind: span(b"%b%b%b:" % (LOCK_PREFIX, problems.PREFIX, kind.encode()), None, None) for kind in problems.KINDS
+    }
+    listed = []
+    for names in ranges.values():
+        for _, held in locks_in(state, names, PROBLEMS_OF_A_KIND):
+            if (one := problems.problem_of(held)) is not None:
+                host = None if one.host is None else readable(one.host.encode())
+                named = {"subject": readable(one.subject), "message": readable(one.message.encode())}
+                listed.append(
+                    {"kind": one.kind, "host": host, "pid": one.pid, "age_s": one.age_s}
+                    | (named if shows_names else {})
+                )
+    return {"problems": listed, "problem_counts": {kind: state.count(*names, OWN) for kind, names in ranges.items()}}
 
 
 def text_field(request: Mapping[str, Any], field: str) -> bytes:

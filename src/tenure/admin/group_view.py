@@ -13,7 +13,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tenure.admin.client import ask_status
-from tenure.admin.sentences import notice_lines, unreachable_lines
+from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
 
@@ -82,9 +82,9 @@ class GroupView:
         self._lock = threading.Lock()
         self._remotes: dict[str, RemoteReport] = {}
 
-    def current(self) -> dict[str, Any]:
+    def current(self, *, shows_names: bool = False) -> dict[str, Any]:
         """Each member with its `report` or the reason why that is `missing`, and the group's problems as sentences."""
-        own = self._report.status()
+        own = self._report.status(shows_names=shows_names)
         own_id = own["member_id"]
         members: dict[int, dict[str, Any]] = {own_id: {"id": own_id}}
         if self._control is not None:
@@ -104,14 +104,15 @@ class GroupView:
             elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (one["id"], own["cluster"]):
                 one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
             else:
-                one["report"] = answer
+                # Over loopback, that member has shown this one what the viewer may not be allowed to see.
+                one["report"] = {name: value for name, value in answer.items() if name != "problems"}
         reports = [one["report"] for one in members.values() if "report" in one]
         stopped = [f"member {one['member_id']} has stopped: {one['failure']}" for one in reports if one.get("failure")]
         notices = [f"reported by member {line}" for line in notice_lines(reports)]
         return {
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
-            "problems": [*stopped, *notices, *unreachable_lines(reports), *silent],
+            "problems": [*stopped, *notices, *unreachable_lines(reports), *silent, *problem_lines([own])],
             "lapses": lapses_of_group(reports),
         }
 

@@ -67,9 +67,9 @@ class Page:
         }
         self.files["/"] = self.files.pop("/page/index.html")
 
-    def group(self) -> dict[str, Any]:
+    def group(self, *, shows_names: bool) -> dict[str, Any]:
         """The state of the group."""
-        return self._group.current() | {"needs_token": self._has_token}
+        return self._group.current(shows_names=shows_names) | {"needs_token": self._has_token}
 
     def check_source(self, headers: Message) -> None:
         """Refuse a request for stored data that comes from the wrong place. The server checks the token itself."""

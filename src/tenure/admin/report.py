@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._core.clock import now_ns
 from tenure._version import __version__
-from tenure.admin.contents import count_locks
+from tenure.admin.contents import count_locks, problems_json
 from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.sentences import LAPSE_REASONS
@@ -118,8 +118,12 @@ class MemberReport:
         self._started_ns = now_ns()
         self._probe = LeaseReadProbe(coordinator.try_lease_read)
 
-    def status(self) -> dict[str, Any]:
-        """Return the full report, or what is still available if the member is closed."""
+    def status(self, *, shows_names: bool = False) -> dict[str, Any]:
+        """Return the full report, or what is still available if the member is closed.
+
+        Args:
+            shows_names: whether its reader may see the names of keys and locks.
+        """
         engine = self.coordinator.engine
         report: dict[str, Any] = {
             "version": __version__,
@@ -157,6 +161,8 @@ class MemberReport:
             report["peers"] = self.peers()
         if isinstance(engine, NativeEngine):
             report |= self._measurements(engine)
+            with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
+                report |= problems_json(self.coordinator, shows_names=shows_names)
         report |= self._extras()
         return report
 
@@ -254,6 +260,8 @@ def metrics_text(report: Mapping[str, Any]) -> str:
     ]
     if "notices" in report:
         add("notice", "gauge", "1 for each problem that a member has; /status explains it", *sorted(set(notices)))
+    if counts := [(f'{{kind="{kind}"}}', count) for kind, count in report.get("problem_counts", {}).items()]:
+        add("problems", "gauge", "problems that the group's running processes report; /status lists them", *counts)
     for name, value in report.get("memory", {}).items():
         meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
         add(f"memory_{name}", "gauge", meaning, ("", value))

@@ -43,6 +43,33 @@ LAPSE_REASONS = {
     "handed_over": "The leader handed leadership over, as it does when it is stopped or asked to.",
 }
 
+# By the kinds of _api/problems.py.
+PROBLEMS = {
+    "setting_invalid": "a setting is invalid",
+    "settings_stale": "settings are out of date",
+    "schedule_blocked": "a schedule cannot run",
+    "job_overdue": "a job is past its time limit",
+    "lock_lost": "a lock was lost",
+    "lock_waits_for_itself": "a thread waits for its own lock",
+}
+
+
+def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """A line for each problem that running processes have posted, from the newest report that has them."""
+    having = [report for report in reports if "problems" in report]
+    with_names = [report for report in having if any("message" in one for one in report["problems"])]
+    newest = max(with_names or having, key=lambda report: report["applied_index"], default={})
+    lines = []
+    for kind, count in newest.get("problem_counts", {}).items():
+        what, listed = PROBLEMS.get(kind, kind), [one for one in newest["problems"] if one["kind"] == kind]
+        for one in listed:
+            process = "a process" if one["pid"] is None else f"process {one['pid']} on {one['host']}"
+            message = one.get("message") or f"{what}; see its log, or give the admin token for the details"
+            lines.append(f"{process}: {message}")
+        if listed and count > len(listed):
+            lines.append(f"and {count - len(listed)} more times: {what}")
+    return lines
+
 
 def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """Each notice once, after the ids of the members that report it."""

@@ -301,7 +301,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         report = self.server.report
         match self.path.partition("?")[0]:
             case "/status":
-                self._answer(200, "application/json", json.dumps(report.status(), separators=(",", ":")) + "\n")
+                self._answer_json(200, report.status(shows_names=self._may_see_data()))
             case "/metrics":
                 self._answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics_text(report.status()))
             case "/health":
@@ -313,7 +313,7 @@ class AdminHandler(BaseHTTPRequestHandler):
                     answer["unreachable"] = unreachable
                 self._answer(200 if healthy else 503, "application/json", json.dumps(answer) + "\n")
             case "/page/group":
-                self._answer_json(200, self.server.page.group())
+                self._answer_json(200, self.server.page.group(shows_names=self._may_see_data()))
             case path if path in self.server.page.files:
                 self._answer(200, *self.server.page.files[path], page.HEADERS)
             case path if path.startswith("/v1/"):
@@ -403,6 +403,15 @@ class AdminHandler(BaseHTTPRequestHandler):
         if len(body) < int(length):
             raise InvalidArgument("the body is shorter than its Content-Length", field="body")
         return body
+
+    def _may_see_data(self) -> bool:
+        """Whether this request would be shown keys and locks."""
+        try:
+            self.server.page.check_source(self.headers)
+            self._check_token()
+        except TenureError:
+            return False
+        return True
 
     def _check_origin(self) -> None:
         site = self.headers.get("Sec-Fetch-Site", "none")

@@ -7,7 +7,7 @@ from tenure._installation import NO_CORE, has_compiled_core
 __all__ = ["main"]
 
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE; 1 to 3 are results of `check-history`
-CLIENT_COMMANDS = "The commands `get`, `set`, `keys`, `watch` and `locks` work here, too."
+CLIENT_COMMANDS = "With --redis, the commands for keys, locks and schedules work here, too."
 
 
 def main() -> None:

@@ -38,6 +38,12 @@ ca_option = click.option(
     help="For admin addresses: use HTTPS, and trust the authority in this file. [default: $TENURE_CA]",
 )
 
+token_option = click.option(
+    "--token-file",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help=f"File with the token for operators. [default: ${TOKEN_VARIABLE}]",
+)
+
 
 def admin_options(command: Decorated) -> Decorated:
     """The options by which a command finds a member."""
@@ -50,11 +56,7 @@ def admin_options(command: Decorated) -> Decorated:
             show_default=True,
             help="With --admin: retry a temporarily refused call for this many seconds.",
         ),
-        click.option(
-            "--token-file",
-            type=click.Path(dir_okay=False, path_type=Path),
-            help=f"File with the token for operators. [default: ${TOKEN_VARIABLE}]",
-        ),
+        token_option,
         ca_option,
         click.option(
             "--admin",

@@ -6,20 +6,29 @@ import contextlib
 import os
 import re
 import sys
+import time
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING
 
 import click
 
+from tenure._api import problems
+from tenure._api.holders import held_from, holders_command
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.store_options import with_store
+from tenure.errors import InvalidArgument, TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
+    from tenure._api.holders import Held
     from tenure.store import Store
 
 __all__ = ["delete", "get", "keys", "locks", "set_", "ttl", "watch"]
+
+REACTION_S = 0.3  # for running processes to reject a value
+LISTING_S = 1.0
 
 json_lines = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 
@@ -28,6 +37,13 @@ def printable(data: bytes) -> str:
     """Stored bytes as one line of text. Control characters are escaped, so that a terminal does not obey them."""
     text = data.decode(errors="backslashreplace")
     return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+def echo_columns(rows: Sequence[Sequence[str]]) -> None:
+    """Print rows with their cells aligned."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        click.echo("  ".join(map(str.ljust, row, widths)).rstrip())
 
 
 def json_text(data: bytes | None) -> str | None:
@@ -58,6 +74,7 @@ def get(store: Store, timeout: float, key: str, raw: bool) -> None:
 def set_(store: Store, timeout: float, key: str, value: str, ex: float | None) -> None:
     """Set KEY to VALUE, or to standard input if VALUE is `-`. Write `--` before a negative number."""
     store.set(os.fsencode(key), sys.stdin.buffer.read() if value == "-" else os.fsencode(value), ex=ex, timeout=timeout)
+    warn_of_rejection(store, [key])
 
 
 @click.command("delete")
@@ -69,6 +86,18 @@ def delete(store: Store, timeout: float, keys: tuple[str, ...]) -> None:
     click.echo(deleted)
     if not deleted:
         leave("tenure: no such key exists", EXIT_REFUSED)
+    warn_of_rejection(store, keys)
+
+
+def warn_of_rejection(store: Store, keys: Iterable[str]) -> None:
+    """Give running processes a moment to see a write, and print what their settings objects say against it."""
+    time.sleep(REACTION_S)
+    written = set(map(os.fsencode, keys))
+    with contextlib.suppress(TenureError):  # the write is done; an earlier release knows no problems
+        for one in problems.listed(store._backend, LISTING_S):
+            if one.kind == "setting_invalid" and one.subject in written:
+                warning = f"process {one.pid} on {one.host} rejects this: {one.message}"
+                click.echo(f"tenure: warning: {printable(warning.encode())}", err=True)
 
 
 @click.command("ttl")
@@ -129,16 +158,28 @@ def watch(store: Store, timeout: float, prefix: str, count: int | None, as_json:
 @json_lines
 @with_store
 def locks(store: Store, timeout: float, as_json: bool) -> None:
-    """List the locks and elected roles that are held, with their fencing tokens and the seconds until they expire."""
+    """List the locks and elected roles that are held, with their holders, fencing tokens and TTLs."""
     from tenure._api.locks.claims import ROLE
-    from tenure._api.services.limit_credit import CLAIM
 
-    held = [one for one in store._backend.query([b"TENURE.LOCKS"], timeout) if not one[0].startswith(CLAIM)]
-    if not as_json:
-        click.echo(f"kind {'token':>12} {'expires in':>12}  name" if held else "No lock is held.")
-    for name, token, left_ms in held:
-        kind, name = "role" if name.startswith(ROLE) else "lock", name.removeprefix(ROLE)
+    found = [one for one in held_locks(store, timeout) if one.name.startswith(ROLE) or not one.name.startswith(b"\0")]
+    now = datetime.now(UTC)
+    rows = [("kind", "token", "expires in", "since", "pid", "host", "name")]
+    for held in found:
+        kind, name = "role" if held.name.startswith(ROLE) else "lock", held.name.removeprefix(ROLE)
+        since = None if held.pid is None else (now - timedelta(seconds=held.age_s)).isoformat(timespec="seconds")
         if as_json:
-            echo_json({"kind": kind, "name": json_text(name), "token": token, "ttl_s": left_ms / 1000})
-        else:
-            click.echo(f"{kind} {token:>12} {left_ms / 1000:>10.1f} s  {printable(name)}")
+            holder = {"host": held.host, "pid": held.pid, "since": since}
+            echo_json({"kind": kind, "name": json_text(name), "token": held.token, "ttl_s": held.left_s} | holder)
+        host = printable((held.host or "-").encode())
+        rows.append(
+            (kind, str(held.token), f"{held.left_s:.1f} s", since or "-", str(held.pid or "-"), host, printable(name))
+        )
+    if not as_json:
+        echo_columns(rows if found else [["No lock is held."]])
+
+
+def held_locks(store: Store, timeout: float) -> list[Held]:
+    try:
+        return [held_from(one) for one in store._backend.query(holders_command(), timeout)]
+    except InvalidArgument:  # the leader runs a release that does not know the holders
+        return [held_from([*one, 0, b""]) for one in store._backend.query([b"TENURE.LOCKS"], timeout)]

@@ -11,7 +11,7 @@ import click
 
 from tenure._api.services.timetables import date_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
-from tenure.cli.keys import json_lines, json_text, printable, scan
+from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan
 from tenure.cli.store_options import with_store
 
 if TYPE_CHECKING:
@@ -22,7 +22,14 @@ __all__ = ["schedules"]
 RECORD = b"tenure:schedule:"
 REQUEST = b"tenure:schedule-request:"
 FIELDS = ("every", "tz", "last_run", "state", "attempt", "token", "error", "next_run")
-COLUMNS = {"name": "name", "every": "every", "last_run": "last run", "state": "state", "next_run": "next run"}
+COLUMNS = {
+    "name": "name",
+    "every": "every",
+    "last_run": "last run",
+    "state": "state",
+    "next_run": "next run",
+    "error": "error",
+}
 
 
 @click.command("schedules")
@@ -83,7 +90,4 @@ def echo_table(rows: list[dict[str, Any]]) -> None:
     def text(value: object) -> str:
         return "-" if value is None else printable(str(value).encode(errors="backslashreplace"))
 
-    lines = [[*COLUMNS.values(), "error"], *([text(row[field]) for field in (*COLUMNS, "error")] for row in rows)]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    for line in lines:
-        click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
+    echo_columns([list(COLUMNS.values()), *([text(row[field]) for field in COLUMNS] for row in rows)])

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import ca_option, console_for_tables, trust
+from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
 
 if TYPE_CHECKING:
     import ssl
@@ -47,26 +47,34 @@ UNASKED = "member {member_id} was not asked, so it may hang or be behind: add it
     help="Wait this many seconds for each answer.",
 )
 @ca_option
+@token_option
 @click.option(
     "--wait",
     type=click.FloatRange(0.1, 3600),
     help="Wait up to this many seconds until every member answers, one leads and all are up to date.",
 )
-def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path | None, wait: float | None) -> None:
+def status(
+    addresses: tuple[str, ...],
+    as_json: bool,
+    timeout: float,
+    ca: Path | None,
+    token_file: Path | None,
+    wait: float | None,
+) -> None:
     """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
     from tenure.admin.client import split_address
-    from tenure.admin.sentences import notice_lines, unreachable_lines, version_lines
+    from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines, version_lines
 
     for address in addresses:
         try:
             split_address(address)
         except ValueError as error:
             raise click.BadParameter(str(error), param_hint="ADDRESS") from None
-    tls = trust(ca)
-    reports = ask_all(addresses, timeout, tls)
+    tls, token = trust(ca), read_token(token_file)
+    reports = ask_all(addresses, timeout, tls, token)
     done = is_led(reports)
     if wait is not None:
-        reports, done = wait_until_whole(addresses, timeout, time.monotonic() + wait, tls)
+        reports, done = wait_until_whole(addresses, timeout, time.monotonic() + wait, tls, token)
     if as_json:
         for address, report in reports.items():
             click.echo(json.dumps({"address": address, **report}))
@@ -79,8 +87,9 @@ def status(addresses: tuple[str, ...], as_json: bool, timeout: float, ca: Path |
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
-        for line in (*errors, *hints, *notice_lines(found), *unreachable_lines(found), *version_lines(found)):
-            console.print(line, markup=False, soft_wrap=True)
+        sentences = (notice_lines, unreachable_lines, version_lines, problem_lines)
+        for line in (*errors, *hints, *(line for lines in sentences for line in lines(found))):
+            console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
 
@@ -118,12 +127,16 @@ def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def wait_until_whole(
-    addresses: Sequence[str], timeout: float, deadline: float, tls: ssl.SSLContext | None = None
+    addresses: Sequence[str],
+    timeout: float,
+    deadline: float,
+    tls: ssl.SSLContext | None = None,
+    token: str | None = None,
 ) -> tuple[dict[str, dict[str, Any]], bool]:
     """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
     wanted: int | None = None
     while True:
-        reports = ask_all(addresses, timeout, tls)
+        reports = ask_all(addresses, timeout, tls, token)
         if is_led(reports):
             if wanted is None:
                 wanted = max(report.get("commit_index", 0) for report in reports.values())
@@ -134,13 +147,15 @@ def wait_until_whole(
         time.sleep(PAUSE_S)
 
 
-def ask_all(addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None = None) -> dict[str, dict[str, Any]]:
+def ask_all(
+    addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None = None, token: str | None = None
+) -> dict[str, dict[str, Any]]:
     """The reports of the members asked and of those they name; {"error": ...} for a member that does not answer."""
     reports: dict[str, dict[str, Any]] = {}
     wanted = list(dict.fromkeys(addresses))
     with ThreadPoolExecutor(AT_A_TIME) as pool:
         while wanted:
-            reports |= zip(wanted, pool.map(lambda address: ask(address, timeout, tls), wanted), strict=True)
+            reports |= zip(wanted, pool.map(lambda address: ask(address, timeout, tls, token), wanted), strict=True)
             told = {
                 other["admin"]: int(id)
                 for report in reports.values()
@@ -155,13 +170,13 @@ def ask_all(addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None
     return dict(sorted(reports.items(), key=lambda item: (item[1].get("member_id", UNKNOWN_ID), item[0])))
 
 
-def ask(address: str, timeout: float, tls: ssl.SSLContext | None) -> dict[str, Any]:
+def ask(address: str, timeout: float, tls: ssl.SSLContext | None, token: str | None) -> dict[str, Any]:
     """One member's report, or what went wrong."""
     from tenure.admin.client import ask_status
     from tenure.errors import TenureError
 
     try:
-        return ask_status(address, timeout=timeout, tls=tls)
+        return ask_status(address, timeout=timeout, tls=tls, token=token)
     except (TenureError, OSError) as error:
         return {"error": str(error)}
 

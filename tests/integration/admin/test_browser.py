@@ -9,6 +9,8 @@ import shutil
 import pytest
 from tests.integration.cli.processes import plain
 
+from tenure._api import problems
+
 from .endpoints import TOKEN
 
 playwright = pytest.importorskip("playwright.sync_api")
@@ -107,6 +109,8 @@ def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_toke
         expect(switch).to_be_checked()
         assert store["shop:new-checkout"] == b"true"
         expect(page.locator("[data-heading='Fencing token']")).to_have_text(str(lock.token))
+        expect(page.locator("[data-heading='Holder']")).to_contain_text(f"process {os.getpid()} on ")
+        expect(page.locator("[data-heading='Since']")).to_contain_text("ago")
         picture(page, "keys", "#data")
 
     store["shop:new-checkout"] = b"changed elsewhere"
@@ -128,6 +132,21 @@ def test_stored_text_stays_text_and_fits_a_phone_in_light_and_dark(page, store, 
     for scheme, background in (("light", "rgb(244, 245, 247)"), ("dark", "rgb(16, 20, 24)")):
         page.emulate_media(color_scheme=scheme)
         expect(page.locator("body")).to_have_css("background-color", background)
+
+
+def test_a_problem_names_its_key_only_with_the_token_and_stays_text(page, store, with_token):
+    problems.report(store._backend, "setting_invalid", b"key", MARKUP, lasting=True)
+    try:
+        page.goto(f"http://127.0.0.1:{with_token.port}/")
+        expect(page.locator("#summary")).to_contain_text("a setting is invalid")
+        expect(page.locator("#summary")).not_to_contain_text(MARKUP)
+        page.get_by_label("Admin token").focus()
+        enter(page, TOKEN)
+        expect(page.locator("#summary")).to_contain_text(MARKUP)
+        expect(page.locator("img, b")).to_have_count(0)
+    finally:
+        problems.resolve(store._backend, "setting_invalid", b"key")
+    expect(page.locator("#summary")).to_contain_text("The group is working")
 
 
 def test_a_foreign_name_for_loopback_shows_no_keys(page, store, without_token):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 import sys
+import time
 from email.message import Message
 
 import pytest
@@ -148,13 +150,16 @@ def test_a_switch_needs_the_token_keeps_the_ttl_and_overwrites_no_change(store, 
 
 
 def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
-    with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role:
+    with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role, store.lock(b"\0own"):
+        time.sleep(0.05)  # without a write, so that the age must come from the clock
         locks = ask(without_token, "/page/locks", {})[1]["locks"]
         assert [(one["name"], one["kind"], one["token"]) for one in locks] == [
             ("scheduler", "elected role", role.token),
             ("nightly", "lock", lock.token),
         ]
         assert locks[1]["holder"] == lock.holder
+        assert (locks[1]["host"], locks[1]["pid"]) == (socket.gethostname(), os.getpid())
+        assert 0.04 < locks[1]["age_s"] < 60
         assert ask(without_token, "/status")[1]["locks_held"] == 2
     assert ask(without_token, "/status")[1]["locks_held"] == 0
 

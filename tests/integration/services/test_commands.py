@@ -1,6 +1,9 @@
 """The commands for keys, locks and schedules, `serve --check`, and completion."""
 
+import dataclasses
 import json
+import os
+import socket
 import subprocess
 import time
 from datetime import UTC, datetime, timedelta
@@ -8,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from click.testing import CliRunner
 from tests.integration.cli import processes
+from tests.slowness import fast_enough
 
 import tenure
 from tenure._api.codec import locks
@@ -28,6 +32,23 @@ def test_get_and_set(cluster, run):
     assert run("get", "blob", "--raw").stdout_bytes == bytes(range(256))
     missing = run("get", "none")
     assert (missing.exit_code, missing.output) == (1, "tenure: the key 'none' does not exist\n")
+
+
+def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run):
+    store = connect()
+    store.json["shop/size"] = 1
+    settings = store.settings("shop/", dataclasses.make_dataclass("Shop", [("size", int)]))
+    for command, is_rejected in [
+        ("set shop/size many", True),
+        ("set shop/other many", False),
+        ("set shop/size 2", False),
+        ("delete shop/size", True),
+    ]:
+        done = run(*command.split())
+        assert (done.exit_code, done.stderr.count("\n") <= 1) == (0, True)
+        warning = f"warning: process {os.getpid()} on {socket.gethostname()} rejects this"
+        fast_enough((warning in done.stderr) == is_rejected, f"the process had not yet reacted to `{command}`")
+    assert settings.size == 2
 
 
 def test_delete_and_ttl(cluster, run):
@@ -88,10 +109,13 @@ def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run
 
 def test_locks(cluster, run):
     cluster.leader._backend.send(locks.encode(locks.TAKE, CLAIM + b"of a rate limit", 1, 100_000), None)
-    with cluster.leader.lock("nightly", ttl=100) as lock, cluster.leader.elected("chief", ttl=100) as role:
+    begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
+    with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
         rows = [json.loads(line) for line in run("locks", "--json").output.splitlines()]
-        assert "s  nightly\n" in run("locks").output
+        assert run("locks").output.splitlines()[2].split()[-3:] == [str(os.getpid()), socket.gethostname(), "nightly"]
     assert all(0 < row.pop("ttl_s") < 101 for row in rows)
+    assert all(begun <= datetime.fromisoformat(row.pop("since")) <= datetime.now(UTC) for row in rows)
+    assert {(row.pop("host"), row.pop("pid")) for row in rows} == {(socket.gethostname(), os.getpid())}
     assert rows == [
         {"kind": "role", "name": "chief", "token": role.token},
         {"kind": "lock", "name": "nightly", "token": lock.token},

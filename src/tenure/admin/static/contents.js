@@ -10,11 +10,16 @@ let latestRequest = 0;
 let refused = false;
 let typing;
 
+export function authorization() {
+  const token = sessionStorage.getItem(TOKEN);
+  return token ? { Authorization: `Bearer ${token}` } : {};
+}
+
 async function ask(route, request) {
   const token = sessionStorage.getItem(TOKEN);
   const response = await fetch(`page/${route}`, {
     method: "POST",
-    headers: { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) },
+    headers: { "Content-Type": "application/json", ...authorization() },
     body: JSON.stringify(request),
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
@@ -130,13 +135,14 @@ async function loadLocks() {
     const { locks, total, page_size } = await ask("locks", {});
     const rows = locks.map((one) => [
       [element("code", one.name), one.kind !== "lock" && element("span.note", ` (${one.kind})`)],
-      element("code", one.holder),
+      [one.pid !== null && `process ${one.pid} on ${one.host} `, element("code", one.holder)],
+      one.age_s === null ? "unknown" : `${duration(Math.ceil(one.age_s))} ago`,
       String(one.token),
       expiry(one),
     ]);
     show(
       "lock-rows",
-      rows.length ? table(["Lock", "Holder", "Fencing token", "Expires"], rows) : "No lock is held.",
+      rows.length ? table(["Lock", "Holder", "Since", "Fencing token", "Expires"], rows) : "No lock is held.",
       total > page_size && element("p.note", `These are the first ${page_size} of ${number(total)} locks.`),
     );
   } catch (error) {

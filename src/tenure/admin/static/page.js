@@ -1,6 +1,6 @@
 // Asks the member for the state of its group once a second, while the page is visible.
 
-import { refreshContents } from "./contents.js";
+import { authorization, refreshContents } from "./contents.js";
 import { byId } from "./elements.js";
 import { showGroup, showSummary } from "./group.js";
 import { showLatencies } from "./latency.js";
@@ -10,7 +10,7 @@ const TIMEOUT_MS = 4000;
 let lastAnswer = null;
 
 async function refresh() {
-  const group = await fetch("page/group", { signal: AbortSignal.timeout(TIMEOUT_MS) })
+  const group = await fetch("page/group", { headers: authorization(), signal: AbortSignal.timeout(TIMEOUT_MS) })
     .then((response) => (response.ok ? response.json() : null))
     .catch(() => null);
   for (const id of ["group", "data"]) byId(id).classList.toggle("stale", !group);

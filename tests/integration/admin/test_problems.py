@@ -1,0 +1,88 @@
+"""The problems that running processes post: in `tenure status`, /status, /metrics and the page's summary."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import socket
+import urllib.request
+
+from click.testing import CliRunner
+from tests.integration.sharing.workers import until
+from tests.ports import free_addresses
+
+import tenure.admin
+from tenure._api import problems
+from tenure.admin.sentences import PROBLEMS
+from tenure.cli.app import app
+
+from .endpoints import BEARER, TOKEN, ask
+
+PROCESS = f"process {os.getpid()} on {socket.gethostname()}"
+
+
+def listed(endpoint, headers=None):
+    return ask(endpoint, "/status", headers=headers)[1]["problems"]
+
+
+def metrics(endpoint):
+    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=30) as response:
+        return response.read().decode()
+
+
+def status_lines(endpoint, token=None):
+    done = CliRunner().invoke(app, ["status", f"127.0.0.1:{endpoint.port}"], env={"TENURE_ADMIN_TOKEN": token})
+    assert done.exit_code == 0
+    return [line for line in done.output.splitlines() if line.startswith((PROCESS, "and "))]
+
+
+def test_every_kind_has_a_sentence():
+    assert set(PROBLEMS) == set(problems.KINDS)
+
+
+def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpoints):
+    store = cluster.followers[0]
+    settings = store.settings("private/", dataclasses.make_dataclass("Model", [("size", int, 1)]))
+    store.json["private/size"] = "many"
+    for endpoint in endpoints.values():
+        (one,) = until(lambda endpoint=endpoint: listed(endpoint, BEARER))
+        assert (one["kind"], one["subject"], one["pid"]) == ("setting_invalid", "private/size", os.getpid())
+        assert "private/size" in one["message"]
+    assert 'tenure_problems{kind="setting_invalid"} 1\n' in metrics(endpoint)
+    assert 'tenure_problems{kind="lock_lost"} 0\n' in metrics(endpoint)
+    assert "tenure_locks_held 0\n" in metrics(endpoint)
+    assert status_lines(endpoint, TOKEN) == [f"{PROCESS}: {one['message']}"]
+    assert f"{PROCESS}: {one['message']}" in ask(endpoint, "/page/group", headers=BEARER)[1]["problems"]
+
+    (line,) = status_lines(endpoint)
+    assert line.startswith(f"{PROCESS}: a setting is invalid")
+    for path in ("/status", "/page/group", "/health"):
+        for headers in (None, {"Authorization": "Bearer wrong"}):
+            assert "private" not in json.dumps(ask(endpoint, path, headers=headers))
+
+    store.json["private/size"] = 2
+    until(lambda: not listed(endpoint) and settings.size == 2)
+
+
+def test_without_a_token_only_this_machine_sees_names_also_through_another_member(cluster):
+    admins = free_addresses([1, 2])
+    with (
+        tenure.admin.serve(cluster.stores[1], admins[1], admins=admins) as first,
+        tenure.admin.serve(cluster.stores[2], admins[2], admins=admins) as second,
+    ):
+        problems.report(cluster.leader._backend, "lock_lost", b"private", "private was lost", lasting=False)
+        until(lambda: listed(first) and listed(second))
+        assert listed(first)[0]["subject"] == "private"
+        for path in ("/status", "/page/group"):
+            assert "private" not in json.dumps(ask(first, path, headers={"X-Forwarded-For": "127.0.0.1"}))
+
+
+def test_many_problems_are_counted_and_their_text_is_escaped(store, without_token):
+    for number in range(13):
+        problems.report(store._backend, "job_overdue", b"%02d" % number, "[red]:smile:\n\x1b[2J", lasting=False)
+    until(lambda: 'tenure_problems{kind="job_overdue"} 13\n' in metrics(without_token))
+    assert status_lines(without_token) == [
+        *[f"{PROCESS}: [red]:smile:\\n\\x1b[2J"] * 10,
+        "and 3 more times: a job is past its time limit",
+    ]
