@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-import json
 import os
 from datetime import UTC, timedelta
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record
 from tenure._api.services.timetables import date_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan
 from tenure.cli.store_options import with_store
+from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from tenure.store import Store
 
 __all__ = ["schedules"]
 
-RECORD = b"tenure:schedule:"
-REQUEST = b"tenure:schedule-request:"
 FIELDS = ("every", "tz", "last_run", "state", "attempt", "token", "error", "next_run")
 COLUMNS = {
     "name": "name",
@@ -41,9 +40,9 @@ def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> 
     if name is not None:
         request_run(store, name, timeout)
         return
-    keys = list(scan(store, RECORD, timeout))
+    keys = list(scan(store, RECORDS, timeout))
     values, now_ms = store.get_many(keys, timeout=timeout), store._backend.date_ms()
-    found = {key.removeprefix(RECORD): row_of(one, now_ms) for key, one in zip(keys, values, strict=True) if one}
+    found = {key.removeprefix(RECORDS): row_of(key, one, now_ms) for key, one in zip(keys, values, strict=True) if one}
     if as_json:
         for key, row in found.items():
             echo_json({"name": json_text(key)} | row)
@@ -54,34 +53,32 @@ def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> 
 
 
 def request_run(store: Store, name: str, timeout: float) -> None:
-    if not store.exists(RECORD + os.fsencode(name), timeout=timeout):
+    if not store.exists(RECORDS + os.fsencode(name), timeout=timeout):
         leave(f"tenure: no schedule is named {name!r}: `tenure schedules` lists them", EXIT_REFUSED)
-    store.set(REQUEST + os.fsencode(name), b"%d" % store._backend.date_ms(), timeout=timeout)
+    store.set(REQUESTS + os.fsencode(name), b"%d" % store._backend.date_ms(), timeout=timeout)
     click.echo(f"A run of {name} is requested. One of the processes that take part in it will start it.")
 
 
-def row_of(value: bytes, now_ms: int) -> dict[str, Any]:
-    """Any client can write to a schedule's key, so nothing in it is taken on trust."""
-    row: dict[str, Any] = dict.fromkeys(FIELDS)
+def row_of(key: bytes, value: bytes, now_ms: int) -> dict[str, Any]:
     try:
-        record = json.loads(value)
-        row |= {field: record.get(field) for field in FIELDS if not field.endswith("_run")}
-        due_ms = int(record["due_ms"])
-        try:
-            zone = zone_of(row["tz"] or "UTC")
-            row["next_run"] = date_of(timetable_of(every_of(row["every"]), zone)(max(now_ms, due_ms)), zone)
-        except (ValueError, OverflowError):  # an earlier release wrote it, or this machine lacks cronsim or the zone
-            zone = UTC
-        if record["state"] != "new":
-            row["last_run"] = date_of(due_ms, zone)
-    except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
-        return dict.fromkeys(FIELDS) | {"state": "invalid", "error": "its key holds no record: delete the key"}
-    return row | {field: row[field].isoformat(timespec="seconds") for field in ("last_run", "next_run") if row[field]}
+        record = Record.decode(key, value)
+    except InvalidArgument as error:
+        return dict.fromkeys(FIELDS) | {"state": "invalid", "error": str(error)}
+    row = {field: getattr(record, field, None) for field in FIELDS}
+    try:
+        zone = zone_of(record.tz or "UTC")
+        next_ms = timetable_of(every_of(record.every), zone)(max(now_ms, record.due_ms))
+        row["next_run"] = date_of(next_ms, zone).isoformat(timespec="seconds")
+    except (InvalidArgument, OverflowError):  # an earlier release wrote it, or this machine lacks cronsim or the zone
+        zone = UTC
+    if record.state != "new":
+        row["last_run"] = date_of(record.due_ms, zone).isoformat(timespec="seconds")
+    return row
 
 
 def every_of(recorded: object) -> object:
     """Return the argument `every` that a record describes. An interval is written as "900s"."""
-    if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "").isdecimal():
+    if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
         return timedelta(seconds=float(recorded[:-1]))
     return recorded
 

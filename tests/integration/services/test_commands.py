@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import os
+import queue
 import socket
 import subprocess
 import time
@@ -11,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from click.testing import CliRunner
 from tests.integration.cli import processes
+from tests.integration.sharing.workers import until
 from tests.slowness import fast_enough
 
 import tenure
@@ -90,6 +92,17 @@ def test_schedules_shows_the_last_and_the_next_run(cluster, run):
         *map(rows["daily"].get, ["last_run", "state", "next_run"]),
         "no\\n\\x1b[2J",
     ]
+
+
+@pytest.mark.long
+def test_a_process_runs_what_schedules_asks_for(connect, run):
+    runs = queue.Queue()
+    schedule = connect().every("@yearly", name="report", tz="Europe/Berlin")(runs.put)
+    (row,) = map(json.loads, until(lambda: run("schedules", "--json").output).splitlines())
+    assert (row["last_run"], datetime.fromisoformat(row["next_run"])) == (None, schedule.next_run())
+    assert run("schedules", "--run", "report").exit_code == 0
+    assert runs.get(timeout=30).attempt == 1
+    until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
 
 
 def test_schedules_asks_for_a_run_of_a_known_schedule(cluster, run):

@@ -33,13 +33,12 @@ ONLY_NUMBERS = re.compile(
         sim\..*                              # simulated time, and budgets of processor time
         | engine\.protocol\..*               # what other engines implement: they get seconds
         | config\.Config\.__init__           # the fields are read as numbers; a test below gives it timedeltas
+        | .*\.limit | connect                # they take only numbers so far
         | (coordinator\.)?Snapshot\.__init__ # reports an age
-        | (.*\.)?(Decision|Run|LastRun|Holder)\.__init__
+        | (.*\.)?(Decision|Run|LastRun|LockOwner)\.__init__
     )""",
     re.VERBOSE,
 )
-# Their owners give these calls their durations.
-NOT_YET = re.compile(r".*\.(lock|elected|every|settings|watch|limit|connect|(Async)?Lock\.__init__)")
 ARGUMENTS = {
     "key": "a",
     "keys": ["a"],
@@ -55,7 +54,7 @@ SERVICES = {"lock", "elected", "every", "settings", "watch", "limit"}  # each ha
 def test_no_public_call_takes_a_duration_only_as_a_number():
     only_numbers = []
     for name, written in public_names(Path(__file__).parents[3]).items():
-        if not written.startswith("(") or ONLY_NUMBERS.fullmatch(name) or NOT_YET.fullmatch(name):
+        if not written.startswith("(") or ONLY_NUMBERS.fullmatch(name):
             continue
         for signature in written.split(OVERLOADS):
             for one in ast.walk(ast.parse(f"def call{signature}: ...")):
