@@ -144,7 +144,6 @@ class Judge:
             assert len(numbers) <= max(numbers) <= int(store[key]) <= len(numbers) + len(self.dropped)
         tokens = [one["token"] for one in sorted(self.visits, key=lambda one: one["entry"])]
         assert tokens == sorted(set(tokens))
-        assert sum(one["small"] for one in self.visits) == 5
 
         runs = self.diary("runs")
         assert len({(run["due"], run["attempt"]) for run in runs}) == len(runs)
@@ -157,3 +156,4 @@ class Judge:
         with store.lock("ledger", timeout=timeout_s), store.elected("chief", timeout=timeout_s):
             pass
         assert not CRASH.search(self.server.log.read_text(errors="replace"))
+        assert sum(one["small"] for one in self.visits) == 5

@@ -51,11 +51,13 @@ class Server(contextlib.ExitStack):
         # uWSGI after a reload, and Apache, run outside the virtual environment.
         path = [self.folder, Path(tenure.__file__).parents[1], sysconfig.get_path("platlib")]
         path += filter(None, [os.environ.get("PYTHONPATH")])
+        # gunicorn's control socket would otherwise be one for all tests.
+        variables = {"PYTHONPATH": os.pathsep.join(map(str, path)), "XDG_RUNTIME_DIR": str(self.folder)}
         with self.log.open("a") as log:
             main = subprocess.Popen(
                 [word.format_map(facts) for word in shlex.split(self.host.command)],
                 cwd=self.folder,
-                env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, path))},
+                env=os.environ | variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -74,10 +74,10 @@ HOSTS = {
     "uwsgi": uwsgi(""),
     "uwsgi-lazy-apps": uwsgi("--lazy-apps"),
     "uwsgi-threads": uwsgi("--threads 4"),
-    "uvicorn": Host("uvicorn", "{python} -m uvicorn application:asgi --port {port} --workers 2 --lifespan off"),
+    "uvicorn": Host("uvicorn", "{python} -m uvicorn application:asgi --port {port} --workers 2 --no-access-log"),
     "granian": Host(
         "granian",
-        "{python} -m granian application:asgi --interface asginl --port {port} --workers 2 --respawn-failed-workers "
+        "{python} -m granian application:asgi --interface asgi --port {port} --workers 2 --respawn-failed-workers "
         "--respawn-interval 0.5",
     ),
     "mod_wsgi": Host(

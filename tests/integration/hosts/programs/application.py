@@ -8,6 +8,8 @@ import contextlib
 import dataclasses
 import json
 import os
+import queue
+import threading
 import time
 import traceback
 from datetime import timedelta
@@ -106,12 +108,19 @@ def publish(number):
 
 
 def claim():
-    """Takes the role, if it is free, for the rest of this process's life."""
-    try:
-        role.acquire()
-    except Timeout:
-        return {"token": None}
-    return {"token": role.token}
+    """If the role is free, a thread of this process has it until it is lost."""
+    tokens = queue.Queue()
+
+    def lead():
+        try:
+            with role:
+                tokens.put(role.token)
+                role.lost.wait()
+        except Timeout:
+            tokens.put(None)
+
+    threading.Thread(target=lead, daemon=True).start()
+    return {"token": tokens.get(timeout=30)}
 
 
 def answer(call, *arguments):
@@ -130,7 +139,19 @@ def wsgi(environ, start_response):
 application = wsgi  # the name that mod_wsgi looks for
 
 
+async def lifespan(receive, send):
+    """uvicorn ends a worker by a signal, without Python's exit hooks. So the manual says to close the store here."""
+    await receive()
+    async with store:
+        await send({"type": "lifespan.startup.complete"})
+        await receive()
+    await send({"type": "lifespan.shutdown.complete"})
+
+
 async def asgi(scope, receive, send):
+    if scope["type"] == "lifespan":
+        await lifespan(receive, send)
+        return
     call, *arguments = json.loads(dict(scope["headers"])[b"call"])
     if call == "visit":
         found = await visit_async(*arguments) | {"pid": os.getpid()}
