@@ -12,11 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.integration.hosts.servers import Dropped, is_running
 from tests.integration.sharing.workers import keepers, until
+from tests.slowness import took_less
 
 CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
 FIRST_RUN_S = 2.0  # a process takes no run before that
-LONG_TTL_S = 600  # longer than any test, so only a release frees a lock in time
-SHORT_TTL_S = 2
+LONG_TTL_S = 24  # at least two thirds of it are left when a holder ends
+SHORT_TTL_S = 2  # for hosts whose workers end without releasing anything
+FREED_S = 8  # so only a release frees a role in time; an exit on a starved machine may give up on that
 
 
 class Judge:
@@ -101,7 +103,9 @@ class Judge:
         until(lambda: any(run["at"] > since for run in self.diary("runs")))
 
     def role_is_taken(self, former_token):
+        begun = time.monotonic()
         answer = until(lambda: (found := self.ask("claim"))["token"] and found)
+        took_less(time.monotonic() - begun, FREED_S)
         assert answer["token"] > former_token
         return answer
 
@@ -152,8 +156,8 @@ class Judge:
         if not self.host.main_runs_jobs:
             assert not {run["pid"] for run in runs} & {main.pid for main in self.server.mains}
 
-        timeout_s = 0 if self.host.exits_in_order else 30
-        with store.lock("ledger", timeout=timeout_s), store.elected("chief", timeout=timeout_s):
-            pass
+        begun = time.monotonic()
+        with store.lock("ledger", timeout=2 * LONG_TTL_S), store.elected("chief", timeout=2 * LONG_TTL_S):
+            took_less(time.monotonic() - begun, FREED_S)
         assert not CRASH.search(self.server.log.read_text(errors="replace"))
         assert sum(one["small"] for one in self.visits) == 5

@@ -157,7 +157,7 @@ async def asgi(scope, receive, send):
         found = await visit_async(*arguments) | {"pid": os.getpid()}
     else:
         found = await asyncio.to_thread(answer, call, *arguments)
-    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.start", "status": 200, "headers": []})
     await send({"type": "http.response.body", "body": json.dumps(found).encode()})
 
 
