@@ -6,7 +6,8 @@ import contextlib
 
 import pytest
 from tests.integration.hosts.judge import Judge
-from tests.integration.hosts.table import HOSTS
+from tests.integration.hosts.table import HOSTS, gunicorn
+from tests.integration.sharing.workers import until
 
 import tenure
 
@@ -47,3 +48,26 @@ def test_the_application_is_a_good_guest(tmp_path, name, kind):
         judge.run()
         with getattr(tenure, opening["call"])(*opening["arguments"], **opening["options"]) as store:
             judge.check_what_is_left(store)
+
+
+SLOW_BOOT = """
+import pathlib, threading, time
+
+def post_fork(server, worker):
+    time.sleep(2.5)
+    pathlib.Path("threads").write_text(" ".join(one.name for one in threading.enumerate()))
+"""
+
+
+def test_a_slow_worker_is_left_alone_until_gevent_has_patched_it(tmp_path):
+    """A link to the member that begins during the patching never runs, and every call of that worker times out."""
+    pytest.importorskip("gevent")
+    host = gunicorn("-k gevent --preload -w 1 -c slow_boot.py")
+    (tmp_path / "slow_boot.py").write_text(SLOW_BOOT)
+    with shared(tmp_path / "data") as opening, host.server(host, tmp_path) as server:
+        judge = Judge(server, opening)
+        server.start()
+        judge.schedule_goes_on()
+        assert "tenure" not in until(lambda: (tmp_path / "threads").exists() and (tmp_path / "threads").read_text())
+        judge.visit("first")
+        server.stop()
