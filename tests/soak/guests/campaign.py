@@ -28,7 +28,10 @@ from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1
 SETTLED_S = 1.0  # after which a new member's processes have attached to it
-CRASH = re.compile(r"WORKER TIMEOUT|Fatal Python error|Worker failed to boot|was sent SIG(?!TERM|HUP)|exited with code")
+# The first is how the stacks of a hung worker begin.
+CRASH = re.compile(
+    r"Timeout \(0:|WORKER TIMEOUT|Fatal Python error|Worker failed to boot|was sent SIG(?!TERM|HUP)|exited with code"
+)
 
 
 @dataclass
@@ -85,7 +88,7 @@ class Campaign:
             while not self.is_over.wait(0.05):
                 step()
         except Exception:  # noqa: BLE001 - the result has it
-            self.result.wrong.append(traceback.format_exc())
+            self.result.wrong.append(traceback.format_exc(limit=3))
             self.is_over.set()
 
     def work(self, machine):
@@ -183,8 +186,6 @@ class Campaign:
         for machine in self.machines:
             machine.check_workers()
             machine.stop()
-            if found := CRASH.search(machine.log.read_text(errors="replace")):
-                self.result.wrong.append(f"the log of machine {machine.id} says: {found[0]}")
             self.result.delays_s += delays_s(machine, self.writes)
             self.result.counts["scheduled runs"] += sum(one["event"] == "run" for one in machine.diary())
 
@@ -212,5 +213,8 @@ def run(folder, *, seconds, seed):
             campaign.run(seconds)
         except Exception:  # noqa: BLE001 - the result has it
             campaign.result.wrong.append(traceback.format_exc())
+    for machine in machines:
+        if machine.mains and (found := CRASH.search(log := machine.log.read_text(errors="replace"))):
+            campaign.result.wrong.append(f"the log of machine {machine.id} says: {log[found.start() :][:6000]}")
     until(lambda: not keepers(folder))
     return campaign.result

@@ -1,5 +1,6 @@
 """gunicorn's settings: each worker notes when it begins and when it ends."""
 
+import faulthandler
 import sys
 
 
@@ -10,3 +11,4 @@ def post_worker_init(worker):
 def worker_exit(server, worker):
     if service := sys.modules.get("service"):
         service.note(event="end")
+        faulthandler.dump_traceback_later(service.HUNG_S)

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import faulthandler
 import json
 import os
 import random
@@ -17,6 +18,7 @@ import tenure
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "machine.json").read_text())
 CALL_S = 2.0
+HUNG_S = 25  # longer than all calls of a request in an outage, and shorter than gunicorn waits
 LOOK_S = 0.01  # between two looks at the flags; it counts towards the delay of a flag
 
 
@@ -114,9 +116,11 @@ def read():
 
 def wsgi(environ, start_response):
     call, *arguments = json.loads(environ["HTTP_CALL"])
+    faulthandler.dump_traceback_later(HUNG_S)
     try:
         answer = globals()[call](*arguments)
     except Exception:  # noqa: BLE001 - the campaign shows it
         answer = {"error": traceback.format_exc()}
+    faulthandler.cancel_dump_traceback_later()
     start_response("200 OK", [])
     return [json.dumps(answer | {"pid": os.getpid()}).encode()]
