@@ -86,7 +86,11 @@ class Judge:
                     showing.add(answer["pid"])
             return len(showing) >= self.host.workers
 
-        until(have_all)
+        try:
+            until(have_all)
+        except AssertionError as error:
+            error.add_note(f"the last answers: {[(one['pid'], one['flags']) for one in self.visits[-6:]]}")
+            raise
         return showing
 
     def watches_miss_nothing(self):
