@@ -9,6 +9,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from tests.integration.hosts.servers import Dropped, is_running
 from tests.integration.sharing.workers import keepers, until
@@ -117,6 +118,9 @@ class Judge:
 
     def run(self):
         self.server.start()
+        self.visit("first")
+        if not self.host.main_may_have_threads:
+            assert len(list(Path(f"/proc/{self.server.mains[-1].pid}/task").iterdir())) == 1
         self.workers_show("red", {1})
         assert self.ask("set_flags", "green", 2)["flags"] == ["green", 2]
         self.workers_show("green", {2})

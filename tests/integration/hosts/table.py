@@ -30,6 +30,7 @@ class Host:
         workers: how many processes answer.
         exits_in_order: whether workers run Python's exit hooks. Otherwise only its TTL frees a role.
         main_runs_jobs: whether scheduled jobs may run in the main process.
+        main_may_have_threads: false if it forks without the GIL, so that a thread there can make a new worker hang.
     """
 
     needs: str
@@ -41,6 +42,7 @@ class Host:
     workers: int = 2
     exits_in_order: bool = True
     main_runs_jobs: bool = False
+    main_may_have_threads: bool = True
 
     def is_installed(self):
         return bool(find_spec(self.needs) if self.needs.isidentifier() else shutil.which(self.needs))
@@ -52,7 +54,7 @@ def gunicorn(options):
 
 def uwsgi(options):
     command = f"{UWSGI} --http-socket 127.0.0.1:{{port}} --module application:wsgi --need-app -M -p 2 {options}"
-    return Host(UWSGI, command, recycle=signal.SIGHUP, stop=signal.SIGINT)
+    return Host(UWSGI, command, recycle=signal.SIGHUP, stop=signal.SIGINT, main_may_have_threads=False)
 
 
 def celery(pool, **facts):
