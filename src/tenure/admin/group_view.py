@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tenure.admin.client import ask_status
+from tenure.admin.report import status_for
 from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
@@ -84,7 +85,7 @@ class GroupView:
 
     def current(self, *, shows_names: bool = False) -> dict[str, Any]:
         """Each member with its `report` or the reason why that is `missing`, and the group's problems as sentences."""
-        own = self._report.status(shows_names=shows_names)
+        own = status_for(self._report, shows_names=shows_names)
         own_id = own["member_id"]
         members: dict[int, dict[str, Any]] = {own_id: {"id": own_id}}
         if self._control is not None:

@@ -118,12 +118,8 @@ class MemberReport:
         self._started_ns = now_ns()
         self._probe = LeaseReadProbe(coordinator.try_lease_read)
 
-    def status(self, *, shows_names: bool = False) -> dict[str, Any]:
-        """Return the full report, or what is still available if the member is closed.
-
-        Args:
-            shows_names: whether its reader may see the names of keys and locks.
-        """
+    def status(self) -> dict[str, Any]:
+        """Return the full report, or what is still available if the member is closed."""
         engine = self.coordinator.engine
         report: dict[str, Any] = {
             "version": __version__,
@@ -161,8 +157,6 @@ class MemberReport:
             report["peers"] = self.peers()
         if isinstance(engine, NativeEngine):
             report |= self._measurements(engine)
-            with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
-                report |= problems_json(self.coordinator, shows_names=shows_names)
         report |= self._extras()
         return report
 
@@ -177,6 +171,7 @@ class MemberReport:
             found["lapses"] = [lapse_json(one, now_ns()) for one in history["lapses"]]
             found["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
             found["locks_held"] = count_locks(self.coordinator)
+            found |= problems_json(self.coordinator, shows_names=False)
         return found
 
     def peers(self) -> list[dict[str, Any]]:
@@ -208,6 +203,15 @@ class MemberReport:
             if has_unfinished_import(engine):
                 return (Notice("unfinished_import", (engine.member_id,), f"{UNFINISHED}; {FINISH_IT}"),)
         return ()
+
+
+def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
+    """Return a member's status. With `shows_names`, for a reader that may see keys, its problems have their details."""
+    status = report.status()
+    if shows_names and "problems" in status:
+        with contextlib.suppress(TenureError):  # the member was closed during the request
+            status |= problems_json(report.coordinator, shows_names=True)
+    return status
 
 
 def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:

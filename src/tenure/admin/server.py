@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._core.reserve import must_refuse
 from tenure._process.forks import this_process
 from tenure.admin import page, wire
-from tenure.admin.report import metrics_text
+from tenure.admin.report import metrics_text, status_for
 from tenure.config import check_listen_address
 from tenure.errors import AddressUnavailable, InvalidArgument, NotLeader, TenureError, TooLarge, Unauthorized
 
@@ -301,7 +301,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         report = self.server.report
         match self.path.partition("?")[0]:
             case "/status":
-                self._answer_json(200, report.status(shows_names=self._may_see_data()))
+                self._answer_json(200, status_for(report, shows_names=self._may_see_data()))
             case "/metrics":
                 self._answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics_text(report.status()))
             case "/health":
