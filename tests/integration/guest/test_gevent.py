@@ -52,3 +52,15 @@ def test_services_go_on_while_a_greenlet_computes(tmp_path, way, is_late):
         command = [sys.executable, "-W", "ignore", "-c", source, tmp_path / "data", member.engine.redis_address, way]
         done = subprocess.run(command, capture_output=True, text=True, timeout=100, env=environment(), check=False)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_an_exit_gives_back_a_lock_that_an_ended_greenlet_has_acquired(tmp_path):
+    pytest.importorskip("gevent")
+    source = f"""{PATCH}; import gevent, sys, tenure
+store = tenure.open(sys.argv[1])
+gevent.spawn(store.lock("stock", ttl=600).acquire).get()"""
+    command = [sys.executable, "-W", "ignore", "-c", source, tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50, env=environment(), check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    with tenure.open(tmp_path) as store:
+        assert store.lock("stock").owner() is None

@@ -15,6 +15,8 @@ from functools import partial
 from types import MethodType
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.greenlets import gevent_monkey
+
 if TYPE_CHECKING:
     import weakref
     from collections.abc import Callable
@@ -78,16 +80,23 @@ class Caller:
         return self.thread == other.thread and self.task is other.task
 
 
+def life_of_caller() -> Callable[[], bool]:
+    """Return a test whether the calling thread or greenlet still runs. `threading` thinks that no greenlet ends."""
+    if gevent_monkey() is None:
+        return threading.current_thread().is_alive
+    return partial(bool, sys.modules["greenlet"].getcurrent())
+
+
 class Block:
     """The entries of one holder. Any thread; each change is a single operation."""
 
-    __slots__ = ("_thread", "_token", "caller", "entries")
+    __slots__ = ("_is_alive", "_token", "caller", "entries")
 
     def __init__(self, entry: Entry, *, reenters: bool) -> None:
         self.caller = Caller()
         self.entries = {entry: None}
         self._token = entering.set(None) if reenters else None
-        self._thread = threading.current_thread() if entry.exit is None and self.caller.task is None else None
+        self._is_alive = life_of_caller() if entry.exit is None and self.caller.task is None else None
         entry.block = self
 
     def is_open(self) -> bool:
@@ -128,7 +137,7 @@ class Block:
         has_with = any(entry.exit is not None for entry in self.entries.copy())
         if (task := self.caller.task) is not None:
             return task.get_loop().is_running() and (has_with or not task.done())
-        return has_with or self._thread is None or self._thread.is_alive()
+        return has_with or self._is_alive is None or self._is_alive()
 
     def add(self, entry: Entry) -> None:
         """Admit a `with` inside the first one."""
