@@ -142,8 +142,9 @@ class Judge:
         self.ask("set_flags", "white", 3)
         workers = self.workers_show("white", {3})
         self.watches_miss_nothing()
-        self.schedule_goes_on()
         self.role_is_taken(chief["token"])
+        self.schedule_goes_on()
+        time.sleep(0.2)  # uWSGI skips Python's exit hooks in a worker that is still closing its last request
 
         self.server.stop()
         until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder))
