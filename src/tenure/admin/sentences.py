@@ -51,6 +51,7 @@ PROBLEMS = {
     "job_overdue": "a job is past its time limit",
     "lock_lost": "a lock was lost",
     "lock_waits_for_itself": "a thread waits for its own lock",
+    "limits_uncounted": "rate limits cannot send their counts",
 }
 
 

@@ -348,7 +348,7 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
 NOT_FOR_JSON = {
     *("append", "aio", "json", "state_hash", "close", "age", "version"),
     *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
-    *("lock", "elected", "limit", "every", "settings"),  # they take no values
+    *("lock", "elected", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }
 
 

@@ -49,7 +49,16 @@ ARGUMENTS = {
     "pairs": {"a": b"1"},
     "function": lambda transaction: transaction.set("a", b"1"),
 }
-SERVICES = {"lock", "elected", "every", "settings", "watch", "limit"}  # each has its own tests
+SERVICES = {
+    "lock",
+    "elected",
+    "every",
+    "settings",
+    "watch",
+    "limit",
+    "peek_limit",
+    "reset_limit",
+}  # each has its own tests
 
 
 def test_no_public_call_takes_a_duration_only_as_a_number():
