@@ -93,7 +93,7 @@ HOSTS = {
     "celery-threads": celery("threads", recycle=None, workers=1),
     "rq": Host(
         "rq",
-        "{python} -c 'import application, rq.cli; rq.cli.main()' worker --url redis://127.0.0.1:{port}",
+        "{python} rq_worker.py worker --url redis://127.0.0.1:{port}",
         RqWorker,
         reload=None,
         exits_in_order=False,
