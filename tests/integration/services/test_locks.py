@@ -144,3 +144,24 @@ def test_a_leader_that_knows_no_notes_still_grants_the_lock(store, monkeypatch):
     monkeypatch.setattr(claims, "own_note", lambda: bytes(2000))
     with store.lock("export", timeout=0) as lock:
         assert lock.owner() == tenure.LockOwner(lock.token, None, None, None)
+
+
+def test_a_request_that_arrives_after_its_interrupted_caller_has_given_up_leaves_the_lock_free(connect):
+    def interrupt(request, timeout_s):
+        delayed.append(request)
+        raise KeyboardInterrupt
+
+    async def let_it_overtake(request, timeout_s):
+        answer = await send_async(request, timeout_s)
+        while delayed:
+            granted.append(await send_async(delayed.pop(), timeout_s))
+        return answer
+
+    store, delayed, granted = connect(), [], []
+    send_async = store._backend.send_async
+    store._backend.send, store._backend.send_async = interrupt, let_it_overtake
+    with pytest.raises(KeyboardInterrupt), store.lock("late", ttl=HOUR):
+        pass
+    assert wait_until(lambda: granted, "the request arrives") != [b"\0"]
+    with connect().lock("late", timeout=20):
+        pass

@@ -34,6 +34,7 @@ __all__ = ["BLOCKS_S", "Renewals", "give_back_all", "has_claims", "renewals"]
 LOOK_S = 1.0  # the longest time between two looks; a lock with the default TTL is first renewed later than that
 EARLY = 0.25  # the share of its pause by which a lock is renewed early, so that it shares a send with others
 RETRY_S = 0.01
+LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is given back again
 BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and again for the group
 
 
@@ -188,19 +189,28 @@ class Renewals:
         else:
             claim.lose("the group has let it expire")
 
-    async def _give_back(self, claim: Claim) -> None:
+    async def _give_back(self, claim: Claim, pauses: tuple[float, ...] = LATE_S) -> None:
         if not claim.is_unwanted:
             claim.until = 0.0
             claim.terms.bell.ring()
         try:
             with contextlib.suppress(TenureError):  # it expires anyway
-                await claim.terms.backend.send_async(claim.request(locks.GIVE_BACK), max(claim.leave_s, BLOCKS_S))
+                is_over = await self._release(claim)
+                for pause_s in pauses:
+                    if not is_over:
+                        await asyncio.sleep(pause_s)
+                        is_over = claim not in self.claims or await self._release(claim)
                 claim.may_be_held = False
         finally:
             self.forget(claim)
 
+    async def _release(self, claim: Claim) -> bool:
+        """Returns False if the request to take it may still be on its way, on its caller's connection."""
+        answer = await claim.terms.backend.send_async(claim.request(locks.GIVE_BACK), max(claim.leave_s, BLOCKS_S))
+        return bool(claim.token or locks.decode(answer))
+
     async def _give_back_together(self, claims: list[Claim]) -> None:
-        await asyncio.gather(*map(self._give_back, claims))
+        await asyncio.gather(*(self._give_back(claim, ()) for claim in claims))
 
 
 all_renewals = PerProcess(Renewals)
