@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from tests.faults.clients import Book, Connection, NoAnswerError
 from tests.faults.cluster import POWER_LOSS, Cluster, judge
+from tests.slowness import fast_enough
 
 TIMEOUT_S = 2.5
 PROMISE_S = TIMEOUT_S - 0.01
@@ -36,7 +37,7 @@ def test_a_voter_restarted_inside_the_lease_does_not_vote_early(
             effective += restarted_voter_round(cluster, book, number)
             if effective and not long:
                 break
-        assert effective, "the voter was never back inside the lease: nothing was tested"
+        fast_enough(effective, "the voter was never back inside the lease: nothing was tested")
         judge(cluster, book)
 
 

@@ -70,7 +70,11 @@ STATUSES = {
     "outcome_unknown": 504,
 }
 
-ERRORS = {kind.code: kind for kind in vars(errors).values() if inspect.isclass(kind) and issubclass(kind, TenureError)}
+ERRORS = {
+    kind.code: kind
+    for kind in vars(errors).values()
+    if inspect.isclass(kind) and issubclass(kind, TenureError) and "code" in vars(kind)  # `LockHeld` inherits its code
+}
 
 
 class HttpRefusal(Refused):

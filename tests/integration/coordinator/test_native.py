@@ -215,7 +215,7 @@ def test_a_ttl_can_be_set_changed_and_removed(cluster):
         {"px": 1.5},
         {"px": 2**62},
         {"px": True},
-        {"ex": math.inf},
+        {"ex": -math.inf},
         {"ex": math.nan},
         {"ex": 1, "px": 1},
     ],

@@ -18,7 +18,7 @@ CALLS = {
     "get": lambda store: store.get("k", timeout=0.02),
     "transaction": lambda store: store.run(lambda one: one.get("k"), timeout=0.02),
     "limit": lambda store: [store.limit("k", 5, per=60, timeout=0.02) for _ in range(2)],
-    "settings": lambda store: store.settings("app/", make_dataclass("Model", []), timeout=0.02),
+    "settings": lambda store: store.settings("app/", make_dataclass("Model", []), timeout=0.02, strict=True),
     "wait_for_leader": lambda store: store.engine.wait_for_leader(timeout=0.02),
     "aio.set": lambda store: asyncio.run(store.aio.set("k", b"", timeout=0.02)),
     "aio.get": lambda store: asyncio.run(store.aio.get("k", timeout=0.02)),
