@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 from tenure._api.codec import deduplication
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
+from tenure._process.signals import under_lock
 from tenure.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -89,13 +90,16 @@ class Session:
 
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
         """Return the numbered request. The number goes into `ticket`, so that an interrupted caller has it, too."""
-        with self._lock:
-            self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
-            self._open[number] = math.inf
-            ticket += (number,)
-            oldest, now = self._oldest, now_s()
-            while self._open.get(oldest, -math.inf) < now:
-                self._open.pop(oldest, None)
-                oldest += 1
-            self._oldest = oldest
+        number, oldest = under_lock(self._lock, self._next_numbers, ticket)
         return deduplication.encode_for_client(self._id, number, oldest, request)
+
+    def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
+        self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
+        self._open[number] = math.inf
+        ticket += (number,)
+        oldest, now = self._oldest, now_s()
+        while self._open.get(oldest, -math.inf) < now:
+            self._open.pop(oldest, None)
+            oldest += 1
+        self._oldest = oldest
+        return number, oldest

@@ -215,7 +215,7 @@ class Transactions:
 
     def __init__(self, groups: Groups) -> None:
         self._groups = groups
-        self._turns = PerProcess(lambda: tuple(threading.Lock() for _ in range(TURNS)))
+        self._turns = PerProcess(lambda: tuple(threading.RLock() for _ in range(TURNS)))
         self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
 
     def begin(self, timeout: Duration | None) -> Transaction:
@@ -226,7 +226,7 @@ class Transactions:
     def run(self, function: Callable[[Transaction], T], timeout: Duration | None) -> T:
         """Run `function` as a transaction, and retry it after conflicts."""
         deadline = deadline_of(timeout)
-        turn: threading.Lock | None = None
+        turn: threading.RLock | None = None
         try:
             while True:
                 try:
@@ -234,16 +234,16 @@ class Transactions:
                         return function(attempt)
                 except Conflict as conflict:
                     if turn is None:
-                        turn = self._take_turn(conflict, left_of(deadline))
+                        turn = self._turns.get()[hash(conflict.key) % TURNS]  # first: the caller may be interrupted
+                        limit_s = left_of(deadline)
+                        if not turn.acquire(timeout=-1 if limit_s is None else min(max(limit_s, 0.0), MAX_SECONDS)):
+                            raise Timeout(NEVER_ITS_TURN) from conflict
         finally:
             if turn is not None:
-                turn.release()
-
-    def _take_turn(self, conflict: Conflict, timeout_s: float | None) -> threading.Lock:
-        turn = self._turns.get()[hash(conflict.key) % TURNS]
-        if not turn.acquire(timeout=-1 if timeout_s is None else min(max(timeout_s, 0.0), MAX_SECONDS)):
-            raise Timeout(NEVER_ITS_TURN) from conflict
-        return turn
+                try:
+                    turn.release()
+                except RuntimeError:  # it has not had the turn
+                    pass
 
     async def run_for_asyncio(
         self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: Duration | None

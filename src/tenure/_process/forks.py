@@ -19,6 +19,8 @@ import threading
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
+from tenure._process.signals import under_lock
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -166,15 +168,17 @@ class PerProcess(Generic[T]):
         """Return this process's value."""
         made = self._made
         if made is None or not made[0][0] or postponed:
-            process = this_process()
-            with process.making:
-                made = self._made
-                if made is None or not made[0][0]:
-                    fresh = (process.here, self._make())
-                    made = self._made  # a signal handler may have made one meanwhile, and used it
-                    if made is None or not made[0][0]:
-                        self._made = made = fresh
+            made = under_lock(this_process().making, self._make_once)
         return made[1]
+
+    def _make_once(self) -> tuple[Mark, T]:
+        made = self._made
+        if made is None or not made[0][0]:
+            fresh = (notice_fork().here, self._make())
+            made = self._made  # a signal handler may have made one meanwhile, and used it
+            if made is None or not made[0][0]:
+                self._made = made = fresh
+        return made
 
     def if_made(self) -> T | None:
         """Return this process's value, or None if it has not needed one yet."""

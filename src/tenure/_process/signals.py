@@ -1,11 +1,18 @@
-"""Tells the exception of a signal handler from that of the call which the signal interrupted."""
+"""Copes with signal handlers that raise: tells their exceptions from those of a call, and leaves no lock held."""
 
 from __future__ import annotations
 
 from itertools import pairwise
 from traceback import walk_tb
+from typing import TYPE_CHECKING, TypeVar
 
-__all__ = ["is_from_signal_handler"]
+if TYPE_CHECKING:
+    import threading
+    from collections.abc import Callable
+
+__all__ = ["is_from_signal_handler", "under_lock"]
+
+T = TypeVar("T")
 
 
 def is_from_signal_handler(error: BaseException) -> bool:
@@ -19,3 +26,15 @@ def is_from_signal_handler(error: BaseException) -> bool:
             if value is interrupted or (type(value) is tuple and any(item is interrupted for item in value)):
                 return True
     return False
+
+
+def under_lock(lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
+    """Like `with lock`. There, Python 3.14 may run a handler between `__enter__` and the block."""
+    try:
+        lock.acquire()
+        return function(*arguments)
+    finally:
+        try:
+            lock.release()
+        except RuntimeError:  # the wait for it was interrupted
+            pass

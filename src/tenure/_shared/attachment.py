@@ -14,6 +14,7 @@ from weakref import WeakSet
 
 from tenure._process.clock import now_s
 from tenure._process.forks import is_uwsgi_master
+from tenure._process.signals import under_lock
 from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
@@ -69,11 +70,13 @@ class Attachment:
 
     def lend_reader(self, cell: ReaderCell) -> Reader | None:
         """Put the reader into `cell`. The end takes it out again, so that an idle process frees the holder's memory."""
-        with self._lock:
-            if self._reader is not None:
-                self._cells.add(cell)
-                cell.reader = self._reader
-            return self._reader
+        return under_lock(self._lock, self._lend, cell)
+
+    def _lend(self, cell: ReaderCell) -> Reader | None:
+        if self._reader is not None:
+            self._cells.add(cell)
+            cell.reader = self._reader
+        return self._reader
 
     def release_keeper(self) -> None:
         """Stop counting as attached, and go on using the member. A channel then shows the keeper's end."""
@@ -132,8 +135,7 @@ class Attachment:
 
     def _ask_without_idle(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         try:
-            with self._lock:
-                channel = self._choose_channel()
+            channel = under_lock(self._lock, self._choose_channel)
         except OSError as error:
             self._crowded_until = now_s() + CROWDED_S
             return not_sent(error)
@@ -162,18 +164,24 @@ class Attachment:
         loop = asyncio.get_running_loop()
         channel = self._by_loop.get(loop)
         if channel is None or channel.broken:
-            with self._lock:
-                self._by_loop = {other: kept for other, kept in self._by_loop.items() if not other.is_closed()}
-                try:
-                    channel = self._by_loop[loop] = AsyncChannel(self._connect())
-                except OSError as error:
-                    return not_sent(error)
+            try:
+                channel = under_lock(self._lock, self._open_channel_of, loop)
+            except OSError as error:
+                return not_sent(error)
         return await channel.ask(kind, request, deadline, is_closed)
+
+    def _open_channel_of(self, loop: asyncio.AbstractEventLoop) -> AsyncChannel:
+        self._by_loop = {other: kept for other, kept in self._by_loop.items() if not other.is_closed()}
+        channel = self._by_loop[loop] = AsyncChannel(self._connect())
+        return channel
 
     def _connect(self, *, vital: bool = True) -> socket.socket:
         """Open a connection to the compiled front end. Short of descriptors, that takes only vital ones."""
+        return under_lock(self._lock, self._send_through_door, vital)
+
+    def _send_through_door(self, vital: bool) -> socket.socket:
         ours, theirs = private_pair()
-        with theirs, self._lock:
+        with theirs:
             try:
                 send_descriptors(self._door, bytes([vital]), [theirs.fileno()])
             except OSError:

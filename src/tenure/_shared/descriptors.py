@@ -10,9 +10,10 @@ import contextlib
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._process.forks import OwnsDescriptor, PerProcess, this_process
+from tenure._process.signals import under_lock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -55,30 +56,28 @@ class Descriptor:
 
 def private(make: Callable[[], C]) -> C:
     """Return what `make` opens, which must not block."""
-    with opening.get():
-        made = make()
-        this_process().close_in_children(made)
-        return made
+    made: C = under_lock(opening.get(), closed_in_children, lambda: [make()])[0]
+    return made
 
 
 def private_descriptors(make: Callable[[], Iterable[int]]) -> list[Descriptor]:
     """Own the descriptors that `make` opens."""
-    with opening.get():
-        made = [Descriptor(number) for number in make()]
-        for one in made:
-            this_process().close_in_children(one)
-        return made
+    return under_lock(opening.get(), closed_in_children, lambda: [Descriptor(number) for number in make()])
 
 
 def private_pair(kind: int = socket.SOCK_STREAM) -> tuple[socket.socket, socket.socket]:
     """Return two connected sockets."""
-    with opening.get():
-        pair = socket.socketpair(socket.AF_UNIX, kind)
-        for one in pair:
-            this_process().close_in_children(one)
+    pair = under_lock(opening.get(), closed_in_children, lambda: list(socket.socketpair(socket.AF_UNIX, kind)))
     for one in pair:
         one.settimeout(None)  # whatever `socket.setdefaulttimeout` says
-    return pair
+    return pair[0], pair[1]
+
+
+def closed_in_children(make: Callable[[], list[Any]]) -> list[Any]:
+    made = make()
+    for one in made:
+        this_process().close_in_children(one)
+    return made
 
 
 def hang_up(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:

@@ -47,9 +47,17 @@ class Calls:
         assert self.store.increment(self.name(), ex=60) == 1
 
     def run(self, nested):
-        key = self.name()
-        self.store.run(lambda transaction: transaction.set(key, transaction.get(key, b"2"), ex=60))
-        assert self.store.get_many([key]) == [b"2"]
+        """Its first attempt meets a conflict, so it takes the key's turn."""
+
+        def double(transaction):
+            value = transaction.get(key, b"0")
+            if not attempts:
+                attempts.append(self.store.set(key, b"1"))
+            transaction.set(key, value * 2)
+
+        key, attempts = self.name() if nested else "contested", []
+        self.store.run(double, timeout=LIMIT_S)
+        assert self.store.get_many([key]) == [b"11"]
 
     def lock(self, nested):
         """The TTL is so long that a lock which was left behind would make the next call fail."""

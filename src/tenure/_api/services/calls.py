@@ -10,7 +10,6 @@ from tenure._api.locks.blocks import Caller
 from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
 from tenure._api.services.registry import Services
 from tenure._api.services.schedule_plans import Plan
-from tenure._process.forks import this_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -87,10 +86,8 @@ class ServiceCalls:
 
     def _services(self) -> Services:
         self._groups.check()
-        with this_process().making:
-            if self._background is None:
-                self._background = Services(self._groups, self)
-            return self._background
+        services: Services = self._background or vars(self).setdefault("_background", Services(self._groups, self))
+        return services.used()
 
     def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
         """The first step of closing a store."""

@@ -53,7 +53,13 @@ class Services:
         self._feeds: dict[tuple[bytes, int, bool], LiveSettings] = {}
         self._outage_until = 0.0
         self.limiter = PerProcess(self._new_limiter)
-        in_use.add(self)
+        self._is_closed = False
+
+    def used(self) -> Services:
+        """Have it end with the program. Of two that threads make at once, only one gets this call."""
+        if not self._is_closed:
+            in_use.add(self)
+        return self
 
     def _new_limiter(self) -> Limiter:
         ending.prepare()
@@ -143,7 +149,8 @@ class Services:
 
     def close(self, timeout_s: float | None = None) -> None:
         """Finish what needs the open store. The tasks of settings end with their backend."""
-        if self in in_use:
+        if not self._is_closed:
+            self._is_closed = True
             in_use.discard(self)
             self.finish_runs(timeout_s)
             self.send_counts(timeout_s)
