@@ -46,6 +46,7 @@ PASSING_S = 60.0  # for which an event is shown
 RENEWAL_S = 10.0
 MAX_NOTICES = 100  # of one process
 MAX_SUBJECT = 900
+REMOVED = ""  # in place of the message, while the removal is on its way
 
 
 class Problem(NamedTuple):
@@ -112,7 +113,7 @@ class Board:
     def show(self, name: Name, message: str, *, lasting: bool) -> None:
         """An event that repeats itself costs one notice in `RENEWAL_S`."""
         if name in self._notices:
-            if not lasting or self._notices[name][0] == message:
+            if (shown := self._notices[name][0]) == message or (shown != REMOVED and not lasting):
                 return
         elif len(self._notices) >= MAX_NOTICES:
             return
@@ -120,7 +121,7 @@ class Board:
 
     def remove(self, name: Name) -> None:
         if name in self._notices:
-            self._replace(name, "", self._send(name, locks.GIVE_BACK))
+            self._replace(name, REMOVED, self._send(name, locks.GIVE_BACK))
 
     def _replace(self, name: Name, message: str, work: Any) -> None:
         if name in self._notices:

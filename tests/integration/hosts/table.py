@@ -76,7 +76,12 @@ HOSTS = {
     "uwsgi": uwsgi(""),
     "uwsgi-lazy-apps": uwsgi("--lazy-apps"),
     "uwsgi-threads": uwsgi("--threads 4"),
-    "uvicorn": Host("uvicorn", "{python} -m uvicorn application:asgi --port {port} --workers 2 --no-access-log"),
+    # By default uvicorn gives up a reload if a new worker needs five seconds, as Python's imports do on a busy machine.
+    "uvicorn": Host(
+        "uvicorn",
+        "{python} -m uvicorn application:asgi --port {port} --workers 2 --no-access-log "
+        "--timeout-worker-healthcheck 30",
+    ),
     "granian": Host(
         "granian",
         "{python} -m granian application:asgi --interface asgi --port {port} --workers 2 --respawn-failed-workers "

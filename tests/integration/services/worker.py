@@ -145,7 +145,9 @@ def main(kind, daily_at, directory, member_id, all_redis, *peers):
         )
     decisions = Counter()
     with store:
-        store.get("orders", timeout=30)  # waits until the group is founded
+        while store.get("app/limit", timeout=30) is None:  # the test writes it once the group is founded
+            if select.select([sys.stdin], [], [], 0.05)[0]:
+                return
         declare_rare_schedules(store, daily_at)
         threading.Thread(target=follow_orders, args=(store.watch("orders"),), daemon=True).start()
         if kind == "asyncio":

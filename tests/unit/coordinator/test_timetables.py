@@ -59,6 +59,12 @@ def test_bisection_finds_the_run_that_stepping_finds(every, elapsed):
     assert latest_due(timetable, after, after + elapsed) == expected
 
 
+def test_the_latest_run_after_a_long_outage_takes_few_looks():
+    looks = []
+    latest = latest_due(lambda after: looks.append(after) or (after // 1000 + 1) * 1000, 0, 10**12 + 500)
+    assert (latest, len(looks)) == (10**12, 4)
+
+
 @pytest.mark.parametrize(("every", "grace_ms"), [("03:00", 60_000), (timedelta(seconds=1), 500)])
 def test_without_catch_up_a_late_run_is_skipped(every, grace_ms):
     plan, due = Plan(every, "job", "UTC", catch_up=False, retry=True, ttl=10), at("2026-01-01T03:00Z")

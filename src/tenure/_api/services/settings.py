@@ -270,7 +270,7 @@ class LiveSettings:
                 if self._is_current(follower):
                     self._report_current(follower)
                 else:
-                    self._report_stale(follower, f"the leader has not been heard for {STALE_S:.0f} s")
+                    self._report_stale(follower, f"the leader has not been heard for {STALE_S:.0f} s", for_s=STALE_S)
             raise subscription.error
         finally:
             follower.subscription = None
@@ -374,9 +374,12 @@ class LiveSettings:
         heard_at = max(follower.read_at, -math.inf if watchers is None else watchers.confirmed_at)
         return now_s() - heard_at < STALE_S and not self._backend.is_closed()
 
-    def _report_stale(self, follower: Follower, cause: str, unexpected: Exception | None = None) -> None:
+    def _report_stale(
+        self, follower: Follower, cause: str, unexpected: Exception | None = None, for_s: float = 0.0
+    ) -> None:
+        """`for_s` is how long the outage has lasted already."""
         if follower.stale_since is None and not self._backend.is_closed():
-            follower.stale_since = now_s()
+            follower.stale_since = now_s() - for_s
             message = f"the settings below {self._name!r} may be out of date: {cause}"
             trace = None if isinstance(unexpected, TenureError) else unexpected
             problems.log(logger, logging.WARNING, "%s", message, exc_info=trace)

@@ -143,14 +143,21 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
 
 
 def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
-    """The last due instant in (`after`, `now`]. It bisects, because a long outage can miss millions of runs."""
+    """The last due instant in (`after`, `now`].
+
+    A long outage can miss millions of runs, and one look at a cron line can take the background thread milliseconds.
+    So the search goes back from `now` in steps that double, and then bisects.
+    """
     due, upper = timetable(after), now
     if due > now:
         return None
-    while timetable(due) <= now:
-        middle = (due + upper) // 2
+    following = timetable(due)
+    reach = following - due
+    while following <= now:
+        middle = max((due + upper) // 2, upper - reach)
+        reach *= 2
         if (later := timetable(middle)) <= now:
-            due = later
+            due, following = later, timetable(later)
         else:
             upper = middle
     return due
