@@ -24,6 +24,7 @@ SHORTEST = timedelta(seconds=0.1)
 TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
 LONGEST_S = 1e10
 HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
 NAMED = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -116,8 +117,9 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
 
 def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
     """The next midnight of a wanted day. Unlike other cron lines, these need no package."""
-    while not is_wanted(date_of(after := next_daily(time(), zone, after), zone)):
-        pass
+    while not is_wanted(day := date_of(after := next_daily(time(), zone, after), zone)):
+        days = next(days for days in count(1) if is_wanted(day + timedelta(days)))
+        after += max(0, days - 2) * DAY_MS  # not all the way, since a day can be shorter
     return after
 
 
