@@ -128,6 +128,7 @@ def test_a_child_neither_holds_nor_releases_its_parents_lock(run, opening):
 
 
 @stores
+@pytest.mark.uninstrumented  # ThreadSanitizer cannot start threads after such a fork
 def test_settings_follow_the_keys_in_a_child(run, opening):
     program = """
         settings = store.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))

@@ -142,6 +142,7 @@ def test_groups_at_rest_do_not_keep_the_log_of_a_busy_one(tmp_path: Path) -> Non
         eventually(lambda: len(list((tmp_path / "1").glob("wal-*"))) <= 12)
 
 
+@pytest.mark.uninstrumented  # there, the heartbeats of one round arrive in several passes
 def test_groups_at_rest_wake_their_hosts_together() -> None:
     """Each beats several times a second; a host that woke for each would have hundreds of passes."""
     with Cluster(3, groups=100) as cluster:
