@@ -44,6 +44,9 @@ def breaks(result: Result) -> set[str]:
         found.add("commit-under-lease")
     if any(member["applied"] < state["shown"] for member in holders):
         found.add("holder-behind")
+    granted = [member for member in state["members"] if member["grant"] > 0]
+    if any(member["applied"] < state["shown"] for member in granted):
+        found.add("grant-behind")
     return found
 
 
@@ -51,6 +54,7 @@ def breaks(result: Result) -> set[str]:
 
 
 LARGE = {"removals-restart", "core", "removals", "clocks", "bounds", "shrink", "replace", "grow"}  # seconds each
+LARGE |= {"grants", "grants-aside"}
 
 
 @pytest.mark.parametrize(
@@ -87,16 +91,17 @@ def test_every_rule_is_used_in_some_world() -> None:
     for name in WORLDS:
         for action, count in with_every_guard(name).transitions.items():
             fired[action] += count
-    only_gaps = {"start", "forget", "wipe"}
+    only_gaps = {"start", "forget", "wipe", "accept"}
     assert {action for action, count in fired.items() if count == 0} == only_gaps
     assert without("H05").transitions["forget"] > 0
     assert without("H04-wiped").transitions["wipe"] > 0
+    assert without("H43").transitions["accept"] > 0
 
 
 def test_every_hazard_is_expressed_or_said_why_not() -> None:
     expressed = {name[:3] for name in GAPS}
     excused = {hazard for names in NOT_EXPRESSED for hazard in re.findall(r"H\d\d", names)}
-    assert expressed | excused == {f"H{number:02}" for number in range(1, 36)}
+    assert expressed | excused == {f"H{number:02}" for number in range(1, 49)}
     assert tuple(GAPS) == model_search.GAPS
 
 

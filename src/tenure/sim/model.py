@@ -1,4 +1,4 @@
-"""The explicit-state model: leases, promises, releases, transfers, restarts, membership. `python -m tenure.sim.model`.
+"""The explicit-state model: leases, grants, promises, transfers, restarts, membership. `python -m tenure.sim.model`.
 
 Every state of a small world is visited. With all guards on no invariant may fail in any of them; with one guard missing
 the invariant that it is there for must fail, and a shortest trace is printed. The rules are in
@@ -64,6 +64,8 @@ class World:
     bound_unsaved: bool = False  # at first no bound of promises is durable
     unread_clocks: bool = False  # a clock may be unreadable for a moment
     slow_apply: bool = False  # followers apply at any later time; otherwise as soon as they learn of a commit
+    grants: int = 0  # that leaders give to other members
+    only_learners_hold: bool = False  # such a holder takes no part in an election, like one voter of five
 
 
 @dataclass(frozen=True)
@@ -137,6 +139,25 @@ WORLDS: dict[str, World] = {
         change_kinds=("promote",),
         slow_apply=True,
     ),
+    "grants": World("grants, elections, leaders that give up", grants=UNLIMITED, step_downs=True),
+    "grants-restart": World("grants and restarts", terms=1, grants=UNLIMITED, restarts=UNLIMITED),
+    "grants-bounds": World(
+        "a giver restarts, and bounds are not yet durable", log=1, writes=0, grants=1, restarts=1, bound_unsaved=True
+    ),
+    "grants-aside": World(
+        "a holder that no election needs",
+        members=4,
+        learners=1,
+        log=1,
+        writes=0,
+        grants=UNLIMITED,
+        only_learners_hold=True,
+        transfers=1,
+        step_downs=True,
+    ),
+    "grants-removal": World(
+        "grants while a member is removed", terms=1, grants=UNLIMITED, changes=2, change_kinds=("remove",)
+    ),
 }
 
 LONG_WORLDS: dict[str, World] = {
@@ -209,6 +230,17 @@ GAPS: dict[str, Gap] = {
     "H19": Gap("the role changes before the word is cleared", "core", "commit-under-lease"),
     "H20": Gap("a late extension does not compare the word's generation", "late", "commit-under-lease"),
     "H21": Gap("the applied index is loaded before the word", "reader", "stale-read"),
+    "H36": Gap("a grant is longer than what is left of the lease", "grants-aside", "grant-behind"),
+    "H37": Gap("promises are released while a grant stands", "grants-aside", "grant-behind"),
+    "H38": Gap("a holder reads what it has applied, although it has received more", "grants", "grant-behind"),
+    "H39": Gap("a holder accepts a grant for a reading from before its restart", "grants-restart", "grant-behind"),
+    "H41-first": Gap("a member gets a grant although it lacks what was shown", "grants", "grant-behind"),
+    "H41-applied": Gap("a member gets a grant although it lacks what is committed", "grants", "grant-behind"),
+    "H41-later": Gap("a leader commits what a holder has not received", "grants", "grant-behind"),
+    "H42-vote": Gap("a giver votes while its grant stands", "grants", "grant-behind"),
+    "H42-bound": Gap("a grant is given before its bound is durable", "grants-bounds", "grant-behind"),
+    "H43": Gap("a grant is accepted after its end was reported", "grants", "grant-behind"),
+    "H44": Gap("a holder is removed, and its grant is forgotten", "grants-removal", "grant-behind"),
 }
 
 NOT_EXPRESSED: dict[str, str] = {
@@ -227,6 +259,10 @@ NOT_EXPRESSED: dict[str, str] = {
     "H35": (
         "An acknowledgement that no member remembers cannot be detected. The simulator covers the case where one does."
     ),
+    "H40, H46": "bounds on liveness: for how long, and how often, commits wait for a holder",
+    "H45": "Receiving and storing are one step, and no machine rolls back.",
+    "H47": "There are no keys, and nothing expires.",
+    "H48": "as H09, for a holder",
 }
 
 

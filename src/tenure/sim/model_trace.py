@@ -29,6 +29,8 @@ class MemberView(TypedDict):
     promise: int
     promise_holder: int
     promise_term: int
+    grant: int
+    given: list[int]  # for each member: left of the time for which a grant to it binds this one
 
 
 class StateView(TypedDict):
@@ -69,7 +71,9 @@ def _member(i: int, m: MemberView) -> str:
     if m["lease"]:
         left = "without end" if m["lease"] == 255 else f"{m['lease']} left"
         text += f", LEASE of term {m['lease_term']}: {left}"
-    return text
+    if m["grant"]:
+        text += f", GRANT: {m['grant']} left"
+    return text + "".join(f", bound by {_NAMES[p]}'s grant: {left} left" for p, left in enumerate(m["given"]) if left)
 
 
 def _tick(code: int) -> str:
@@ -126,6 +130,9 @@ def _action(kind: str, numbers: tuple[int, int, int, int]) -> str:
         "check": f"it finds the word of {a} valid",
         "load": f"it loads the applied index of {a}",
         "wipe": f"{a} is started in an emptied directory",
+        "give": f"{a} gives {b} a grant",
+        "clear": f"{a} clears its grant word, and tells {b}",
+        "accept": f"{a} accepts a late copy of its grant",
     }[kind]
 
 

@@ -2,7 +2,7 @@
 
 Each `*_steps` function adds the successors that one rule allows; whatever may happen at some time may happen now, so delay is
 the choice to let something else happen first. A rule names the guard it keeps (`without(w, GAP_...)` is true where the guard is
-missing). The numbers H01 to H31 and "rule n" are those of docs/internals/lease-safety.md. What the model leaves out only
+missing). The numbers H01 to H44 and "rule n" are those of docs/internals/lease-safety.md. What the model leaves out only
 ever forbids: pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never
 make it.
 
@@ -12,6 +12,7 @@ Pure functions over plain structs: any thread, no allocation but the growth of `
 from libc.stdint cimport uint8_t
 from libc.string cimport memcpy, memset
 
+from tenure._dev.proof.model_grants cimport has_all_shown, is_bound, received_by_holders
 from tenure._dev.proof.model_state cimport *
 
 
@@ -164,6 +165,7 @@ cdef void forget_office(const World* w, Member* m) noexcept nogil:
     """Reset the state of a leader or a candidate."""
     if m.role == LEADER and not without(w, GAP_H19):
         withdraw(m)
+    m.grant = 0     # rule 16
     m.role = FOLLOWER
     m.grants = m.release_term = m.own_index = 0
     m.cleared = m.transferring = False
@@ -188,6 +190,8 @@ cdef void become_candidate(const World* w, Member* m, int i, int release_term) n
 
 cdef bint promise_forbids(const World* w, const Member* m, int candidate, int term, int release_term) noexcept nogil:
     """Rule 4: no vote and no campaign but for the holder, or under the release of the term before, by its leader."""
+    if is_bound(m) and not without(w, GAP_H42_VOTE):    # rule 14
+        return True
     if m.promise == 0 or candidate + 1 == m.promise_holder:
         return False
     if release_term != 0 and term == release_term + 1 and m.promise_term <= release_term:
@@ -222,7 +226,7 @@ cdef uint8_t less(uint8_t left, int by) noexcept nogil:
 cdef bint waits_for_time(const State* s, int i) noexcept nogil:
     cdef const Member* m = &s.members[i]
     cdef int p, t
-    if m.promise or m.word or m.late:
+    if m.promise or m.word or m.late or m.grant or m.grant_copy or is_bound(m):
         return True
     for p in range(MODEL_MEMBERS):
         if m.peers[p].until or m.peers[p].reply:
@@ -238,9 +242,12 @@ cdef void pass_time(const World* w, State* s, int i, int elapsed) noexcept nogil
     cdef int p, t
     m.promise = less(m.promise, elapsed)
     m.late = less(m.late, elapsed)
+    m.grant = less(m.grant, elapsed)
+    m.grant_copy = less(m.grant_copy, elapsed)
     if not without(w, GAP_H02):
         m.word = less(m.word, elapsed)
     for p in range(MODEL_MEMBERS):
+        m.given[p].left = less(m.given[p].left, elapsed)
         m.peers[p].until = less(m.peers[p].until, elapsed)
         if not without(w, GAP_H01):
             m.peers[p].reply = less(m.peers[p].reply, elapsed)
@@ -382,6 +389,7 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
         accept_entries(w, n, b, i, count)
         if leader != NULL:
             leader.peers[i].match = larger(leader.peers[i].match, count)
+            leader.given[i].received = leader.peers[i].match
     # A promise is made before the reply can leave, and is no longer than the bound that is already durable (H04).
     if promises and (m.bound_durable or without(w, GAP_H04_BOUND)):
         if not (without(w, GAP_H18_LEARNER) and not is_voter(configuration(n, m), i)):
@@ -415,8 +423,16 @@ cdef void accept_entries(const World* w, State* n, const Broadcast* b, int i, in
 
 cdef inline void save_commit(const World* w, Member* m) noexcept nogil:
     """The commit index is not synced for its own sake, but it is on disk with whatever entries were written after it."""
-    if w.change_kinds != 0 and not without(w, GAP_H17_DURABLE):     # nothing else depends on it
+    if (w.gifts != 0 or w.change_kinds != 0) and not without(w, GAP_H17_DURABLE):     # nothing else depends on it
         m.durable_commit = m.commit
+
+
+cdef int last_to_commit(const World* w, const Member* m) noexcept nogil:
+    """Only what all holders of grants have received (rule 14), and no change of membership while there are any (rule 16)."""
+    cdef int index = m.length if without(w, GAP_H41_LATER) else smaller(m.length, received_by_holders(m))
+    while is_bound(m) and has_change_after(m, m.commit, index) and not without(w, GAP_H44):
+        index -= 1
+    return index
 
 
 cdef void leader_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
@@ -432,7 +448,7 @@ cdef void leader_steps(const World* w, const State* s, int i, Steps* steps) noex
             if n != NULL:
                 n.members[i].peers[p].until = larger(m.peers[p].until, m.peers[p].reply)
                 n.members[i].peers[p].reply = 0     # a second time it would say nothing new
-    index = m.length
+    index = last_to_commit(w, m)
     while index > m.commit and entry_term(m.log[index - 1]) == m.term:
         acknowledged = 1 << i
         for p in range(w.members):
@@ -491,6 +507,7 @@ cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
     for p in range(w.members):
         if not holds_one(everybody(c), p) and not without(w, GAP_H18_FORGET):
             memset(&m.peers[p], 0, sizeof(Peer))
+            m.given[p].left = 0
     if not is_voter(c, i):      # removed or demoted: no lease, and no longer the leader (H15)
         if not without(w, GAP_H15):
             withdraw(m)
@@ -501,6 +518,11 @@ cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------ withdrawal and release
 
+cdef inline bint may_release(const World* w, const Member* m) noexcept nogil:
+    """Rule 16: grants rest on the promises."""
+    return not is_bound(m) or without(w, GAP_H37)
+
+
 cdef void step_down_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
     """Check-quorum, a stalled disk, a graceful stop; the last two tell a voter that it may take over."""
     cdef const Member* m = &s.members[i]
@@ -509,7 +531,7 @@ cdef void step_down_steps(const World* w, const State* s, int i, Steps* steps) n
     if m.role != LEADER or not w.step_downs:
         return
     for target in range(-1, w.members):
-        if target >= 0 and (target == i or not is_voter(configuration(s, m), target)):
+        if target >= 0 and (target == i or not is_voter(configuration(s, m), target) or not may_release(w, m)):
             continue
         n = successor(steps, s, STEP_DOWN, i, target + 1)
         if n != NULL:
@@ -530,7 +552,7 @@ cdef void transfer_steps(const World* w, const State* s, int i, Steps* steps) no
     for target in range(w.members):
         if s.transfers == 0 or target == i or not is_voter(configuration(s, m), target):
             continue
-        if m.peers[target].match < m.length:
+        if m.peers[target].match < m.length or not may_release(w, m):
             continue
         n = successor(steps, s, TRANSFER, i, target)
         if n != NULL:
@@ -589,6 +611,9 @@ cdef void restart_steps(const World* w, const State* s, int i, Steps* steps) noe
     forget_office(w, r)
     r.word = r.late = 0
     r.late_current = False
+    memset(r.given, 0, sizeof(r.given))
+    if r.grant_copy and without(w, GAP_H39):    # after a reboot, the former reading may be one of the future
+        r.grant_copy = 2 * promise_length(w)
     r.commit = m.durable_commit
     r.applied = 0
     r.promise = promise_length(w) if m.bound_durable and not without(w, GAP_H04_WAIT) else 0
@@ -699,6 +724,60 @@ cdef void wipe_steps(const World* w, const State* s, int i, Steps* steps) noexce
             n.restarts -= s.restarts != UNLIMITED
 
 
+# ---------------------------------------------------------------------------------------------------------------- grants
+
+cdef bint may_give(const World* w, const State* s, int i, int p) noexcept nogil:
+    """Rule 13, and rule 16 for changes of membership."""
+    cdef const Member* m = &s.members[i]
+    cdef LogEntry c = configuration(s, m)
+    if p == i or not holds_one(learners_of(c) if w.only_learners_hold else everybody(c), p):
+        return False
+    if s.members[p].term != m.term or s.members[p].role != FOLLOWER:    # it would not accept the grant
+        return False
+    if not m.bound_durable and not without(w, GAP_H42_BOUND):
+        return False
+    if has_change_after(m, m.applied, m.length) and not without(w, GAP_H44):
+        return False
+    return m.peers[p].match >= (m.applied if without(w, GAP_H41_APPLIED) else m.commit) or without(w, GAP_H41_FIRST)
+
+
+cdef void give_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
+    """The holder's reading, the leader's and the arrival are one instant. A delay would only shorten the holder's time."""
+    cdef const Member* m = &s.members[i]
+    cdef int length = m.word + (promise_length(w) if without(w, GAP_H36) else 0), p
+    cdef State* n
+    if m.role != LEADER or m.word == 0 or s.gifts == 0:
+        return
+    for p in range(w.members):
+        if may_give(w, s, i, p):
+            n = successor(steps, s, GIVE, i, p)
+            if n != NULL:
+                n.gifts -= s.gifts != UNLIMITED
+                n.members[i].given[p].left = larger(m.given[p].left, length)
+                n.members[i].given[p].received = m.peers[p].match
+                n.members[p].grant = larger(s.members[p].grant, length * SLOW // FAST)
+                if without(w, GAP_H39) or without(w, GAP_H43):
+                    n.members[p].grant_copy = n.members[p].grant
+
+
+cdef void holder_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
+    """A holder may clear its word at any time, and the giver may learn of that at once (rule 16)."""
+    cdef const Member* m = &s.members[i]
+    cdef State* n
+    cdef int giver
+    for giver in range(w.members):
+        if s.members[giver].given[i].left:
+            n = successor(steps, s, CLEAR, i, giver)
+            if n != NULL:
+                n.members[i].grant = n.members[giver].given[i].left = 0
+                if not without(w, GAP_H43):
+                    n.members[i].grant_copy = 0
+    if m.grant_copy > m.grant:
+        n = successor(steps, s, ACCEPT, i)
+        if n != NULL:
+            n.members[i].grant = m.grant_copy
+
+
 # ------------------------------------------------------------------------------------------------------------ the reader
 
 cdef void reader_steps(const World* w, const State* s, Steps* steps) noexcept nogil:
@@ -771,6 +850,8 @@ cdef void settle(const World* w, State* s) noexcept nogil:
             m.late_term = 0
             m.late_current = False
         for t in range(w.members):
+            if m.given[t].left == 0:
+                m.given[t].received = 0
             if m.peers[t].reply <= m.peers[t].until and not without(w, GAP_H01):
                 m.peers[t].reply = 0
     for t in range(MODEL_TERMS):
@@ -810,6 +891,9 @@ cdef bint model_successors(const World* w, const State* s, Steps* steps) noexcep
         late_steps(w, s, i, steps)
         membership_steps(w, s, i, steps)
         wipe_steps(w, s, i, steps)
+        if w.gifts:
+            give_steps(w, s, i, steps)
+            holder_steps(w, s, i, steps)
     reader_steps(w, s, steps)
     tick_steps(w, s, steps)
     for k in range(steps.found.size):
@@ -824,6 +908,7 @@ cdef void model_start(const World* w, State* s) noexcept nogil:
     memset(s, 0, sizeof(State))
     s.base = configuration_entry(0, w.voters, 0, w.learners)
     s.writes, s.restarts, s.transfers, s.changes = w.writes, w.restarts, w.transfers, w.changes
+    s.gifts = w.gifts
     for i in range(w.members):
         s.members[i].term = holds_one(members, i)
         s.members[i].voted = holds_one(w.voters, i)
@@ -847,6 +932,9 @@ cdef Invariant model_violation(const World* w, const State* s) noexcept nogil:
     cdef unsigned int broken = s.diverged << DIVERGENCE | s.stale << STALE_READ
     for i in range(w.members):
         m = &s.members[i]
+        # A holder reads once it has applied its whole log (rule 15).
+        if m.grant and not has_all_shown(s, m, m.applied if without(w, GAP_H38) else m.length):
+            broken |= 1 << GRANT_BEHIND
         if m.word == 0:
             continue
         holders += 1

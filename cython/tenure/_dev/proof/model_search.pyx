@@ -33,14 +33,15 @@ GAPS = (
     "H01", "H02", "H03-word", "H03-resume", "H03-late", "H04-wait", "H04-bound", "H04-wiped", "H05", "H06", "H07", "H08",
     "H10", "H11", "H12", "H13", "H14", "H15", "H16-half", "H16-switch", "H17-applied", "H17-carried", "H17-campaign",
     "H17-durable", "H18-learner", "H18-forget", "H19", "H20", "H21",
+    "H36", "H37", "H38", "H39", "H41-first", "H41-applied", "H41-later", "H42-vote", "H42-bound", "H43", "H44",
 )
 CHANGES = ("remove", "add", "promote", "demote", "joint-shrink", "joint-grow", "joint-swap")
 ACTIONS = (
     "start", "tick", "campaign", "vote", "refuse", "win", "learn", "step_down", "broadcast", "receive", "reply", "commit",
     "apply", "write", "transfer", "abort", "timeout_now", "restart", "persist", "propose", "leave", "forget", "capture",
-    "complete", "call", "check", "load", "wipe",
+    "complete", "call", "check", "load", "wipe", "give", "clear", "accept",
 )
-INVARIANTS = ("", "two-leases", "commit-under-lease", "holder-behind", "stale-read", "divergence")
+INVARIANTS = ("", "two-leases", "commit-under-lease", "holder-behind", "stale-read", "divergence", "grant-behind")
 ROLES = ("follower", "candidate", "leader")
 
 cdef extern from *:
@@ -103,6 +104,12 @@ cdef uint8_t* put_member(uint8_t* out, const World* w, const Member* m, const Or
             out[1] = m.peers[o.at[i]].reply
             out[2] = m.peers[o.at[i]].until
             out += 3
+    if w.gifts:
+        out[0], out[1] = m.grant, m.grant_copy
+        out += 2
+        for i in range(w.members):
+            out[0], out[1] = m.given[o.at[i]].left, m.given[o.at[i]].received
+            out += 2
     return out
 
 
@@ -122,6 +129,12 @@ cdef const uint8_t* get_member(const uint8_t* packed, const World* w, Member* m)
         for i in range(w.members):
             m.peers[i].match, m.peers[i].reply, m.peers[i].until = packed[0], packed[1], packed[2]
             packed += 3
+    if w.gifts:
+        m.grant, m.grant_copy = packed[0], packed[1]
+        packed += 2
+        for i in range(w.members):
+            m.given[i].left, m.given[i].received = packed[0], packed[1]
+            packed += 2
     return packed
 
 
@@ -146,7 +159,7 @@ cdef size_t pack(const World* w, const State* s, const Order* o, uint8_t* packed
     out[2] = s.stale | s.diverged << 1 | s.shown << 4
     out[3] = s.reader | (o.place[s.reader_at] if s.reader else 0) << 4
     out[4] = s.reader_floor | s.reader_index << 4
-    out[5] = s.chosen_length
+    out[5] = s.chosen_length | s.gifts << 4
     return put_log(out + 6, s.chosen, s.chosen_length, o) - packed
 
 
@@ -170,7 +183,7 @@ cdef void unpack(const World* w, const uint8_t* packed, State* s) noexcept nogil
     s.stale, s.diverged, s.shown = packed[2] & 1, packed[2] >> 1 & 1, packed[2] >> 4
     s.reader, s.reader_at = packed[3] & 15, packed[3] >> 4
     s.reader_floor, s.reader_index = packed[4] & 15, packed[4] >> 4
-    s.chosen_length = packed[5]
+    s.chosen_length, s.gifts = packed[5] & 15, packed[5] >> 4
     get_log(packed + 6, s.chosen, s.chosen_length)
 
 
@@ -223,6 +236,8 @@ cdef dict snapshot(const World* w, const State* s):
                 "promise": s.members[i].promise,
                 "promise_holder": s.members[i].promise_holder - 1,
                 "promise_term": s.members[i].promise_term,
+                "grant": s.members[i].grant,
+                "given": [s.members[i].given[p].left for p in range(w.members)],
             }
             for i in range(w.members)
         ],
@@ -308,6 +323,8 @@ cdef class Search:
         self.w.restarts = world["restarts"]
         self.w.transfers = world["transfers"]
         self.w.changes = world["changes"]
+        self.w.gifts = world["grants"]
+        self.w.only_learners_hold = world["only_learners_hold"]
         self.w.step_downs = world["step_downs"]
         self.w.late = world["late"]
         self.w.reader = world["reader"]
@@ -326,8 +343,8 @@ cdef class Search:
             1 <= world["voters"] and 0 <= world["learners"] and world["voters"] + world["learners"] <= self.w.members
             and self.w.members <= MODEL_MEMBERS and 1 <= self.w.max_term <= MODEL_TERMS and 0 <= self.w.max_log <= MODEL_LOG
             and 1 <= self.w.steps <= 15 and self.w.max_term - 1 <= self.w.max_log
-            and 0 <= min(self.w.writes, self.w.restarts, self.w.transfers, self.w.changes)
-            and max(self.w.writes, self.w.restarts, self.w.transfers, self.w.changes) <= 15
+            and 0 <= min(self.w.writes, self.w.restarts, self.w.transfers, self.w.changes, self.w.gifts)
+            and max(self.w.writes, self.w.restarts, self.w.transfers, self.w.changes, self.w.gifts) <= 15
         ):
             raise ValueError("a bound of the world is outside of what the model can hold")
         self.orders_count = fill_orders(self.w.members, self.orders)

@@ -57,6 +57,17 @@ cdef enum Gap:          # one bit each: the guard that is missing
     GAP_H19
     GAP_H20
     GAP_H21
+    GAP_H36
+    GAP_H37
+    GAP_H38
+    GAP_H39
+    GAP_H41_FIRST
+    GAP_H41_APPLIED
+    GAP_H41_LATER
+    GAP_H42_VOTE
+    GAP_H42_BOUND
+    GAP_H43
+    GAP_H44
 
 cdef enum Change:       # one bit each: the changes of membership that a world knows
     CHANGE_REMOVE           # a voter leaves
@@ -96,6 +107,9 @@ cdef enum Kind:         # of a step from a state to the next; a, b and c of `Act
     CHECK                   # it checks the word
     LOAD                    # it loads the applied index
     WIPE                    # a
+    GIVE                    # a gives b a grant
+    CLEAR                   # a clears its grant word, and b learns of that
+    ACCEPT                  # a accepts a late copy of its grant
     KIND_COUNT
 
 cdef enum Invariant:
@@ -105,6 +119,7 @@ cdef enum Invariant:
     HOLDER_BEHIND           # a valid lease's holder has applied whatever was applied, acknowledged or shown
     STALE_READ              # what a read returns is at least what was shown when it was called
     DIVERGENCE              # Raft: one entry an index, and none that was committed is lost
+    GRANT_BEHIND            # the holder of a valid grant has received whatever was applied anywhere
 
 # An entry of the log: bits 0-2 its term, bit 3 set for a change of membership, then three masks of four bits each: voters,
 # outgoing voters (joint when not empty), learners. A configuration is such an entry; that of the beginning is of term 0.
@@ -114,6 +129,10 @@ ctypedef struct Peer:       # a leader's view of one member, all of it of the le
     uint8_t match           # entries the member has acknowledged, the acknowledgement perhaps still on its way
     uint8_t reply           # left of the lease that the reply on its way allows
     uint8_t until           # left of the lease that the replies received allow
+
+ctypedef struct Given:      # a grant as its giver records it; no change of role ends it
+    uint8_t left            # of the time for which it binds the giver; 0 = there is none
+    uint8_t received        # entries that its holder has reported
 
 ctypedef struct Member:
     # On disk
@@ -141,6 +160,9 @@ ctypedef struct Member:
     uint8_t late            # left of an extension computed and not yet made (H20)
     uint8_t late_term
     uint8_t late_current    # the word's generation is still the one it was computed under
+    Given given[4]
+    uint8_t grant           # left of its own grant: valid while not 0
+    uint8_t grant_copy      # left of a grant that may arrive again; with every guard it would be ignored
 
 ctypedef struct Broadcast:  # the latest append of one term's leader: delivered to any of its receivers, at any later time, in
     uint8_t sent            # any part, any number of times, or never
@@ -157,6 +179,7 @@ ctypedef struct State:
     uint8_t timeout_now[3]      # of term i + 1: its receivers; delivered at any later time, or never
     LogEntry base               # the configuration of the beginning
     uint8_t writes, restarts, transfers, changes            # how many more there may be
+    uint8_t gifts               # how many more grants there may be
     uint8_t reader, reader_at, reader_floor, reader_index   # one call of the fence: phase 0 none, 1 begun, 2 half done
     # Ghost state, which no member can see
     uint8_t shown               # the highest index that any member ever applied
@@ -167,9 +190,9 @@ ctypedef struct State:
 
 ctypedef struct World:          # bounds, features, gaps
     int members, max_term, max_log, steps
-    int writes, restarts, transfers, changes
+    int writes, restarts, transfers, changes, gifts
     unsigned int change_kinds
-    bint step_downs, late, reader, bound_unsaved, unread_clocks, slow_apply
+    bint step_downs, late, reader, bound_unsaved, unread_clocks, slow_apply, only_learners_hold
     unsigned int voters, learners
     uint64_t gaps
     unsigned int judged         # the invariants that end a search

@@ -1,0 +1,36 @@
+"""What grants add to a member of the lease model (rules 13 to 16 in docs/internals/lease-safety.md).
+
+Pure functions of one member. `model_rules` has the steps that use them.
+"""
+
+from libc.stdint cimport uint8_t
+
+from tenure._dev.proof.model_state cimport MODEL_LOG, MODEL_MEMBERS, Member, State
+
+
+cdef inline bint is_bound(const Member* m) noexcept nogil:
+    """Whether a grant that this member gave has not ended yet."""
+    cdef int p
+    for p in range(MODEL_MEMBERS):
+        if m.given[p].left:
+            return True
+    return False
+
+
+cdef inline uint8_t received_by_holders(const Member* m) noexcept nogil:
+    """Rule 14: the last entry that this member may commit."""
+    cdef uint8_t index = MODEL_LOG
+    cdef int p
+    for p in range(MODEL_MEMBERS):
+        if m.given[p].left:
+            index = min(index, m.given[p].received)
+    return index
+
+
+cdef inline bint has_all_shown(const State* s, const Member* m, int end) noexcept nogil:
+    """Whether the first `end` entries of this log include whatever any member has applied."""
+    cdef int j
+    for j in range(s.shown):
+        if j >= end or m.log[j] != s.chosen[j]:
+            return False
+    return True
