@@ -140,6 +140,8 @@ REQUESTS_OF_HOST = {
 def said(type: str, sender: int, odd: tuple[int, bytes] = (0, b""), rest: bytes = b"") -> bytes:
     """A step of the target `core`: a message of a peer."""
     place = MESSAGE_TYPES[type] - 1
+    if place >= 12:  # a message of grants
+        place, odd = place - 2, (odd[0] | 32768, odd[1])
     kind = next(kind for kind in range(256) if kind % 12 == place and (kind >> 4) % 4 == sender - 2)
     return bytes([0, kind]) + struct.pack("<H", odd[0]) + odd[1] + rest
 
@@ -168,6 +170,10 @@ def cores() -> dict[str, bytes]:
             found[f"{name}-{request}"] = leader + asked(request) + WRITTEN + agreed + TICK * 3 + WRITTEN
         found[f"{name}-heartbeats"] = leader + (TICK * 2 + WRITTEN + said("MsgHeartbeatResp", 2) + asked("read")) * 3
         found[f"{name}-deposed"] = leader + asked("propose") + WRITTEN + said("MsgApp", 3, NEXT_TERM, entry) + WRITTEN
+    giving = bytes([leases, 0]) + elected + agreed + (said("MsgGrantReport", 3) + WRITTEN) * 2
+    for request in ("propose", "transfer", "step-down"):
+        found[f"giver-{request}"] = giving + asked(request) + WRITTEN + agreed + TICK * 4 + WRITTEN
+    found["holder"] = found["follower"] + TICK + asked("read") + said("MsgGrant", 2) + WRITTEN + TICK * 12
     found["alone"] = bytes([alone, 0]) + TICK * 12 + WRITTEN + asked("propose") + WRITTEN + asked("compact") + TICK * 3
     return found
 

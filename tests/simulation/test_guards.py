@@ -12,6 +12,7 @@ import json
 import pytest
 
 from tenure.sim.__main__ import main
+from tenure.sim.grant_scenarios import GRANT_SCENARIOS
 from tenure.sim.guards import HAZARDS, judge, names, render, table
 from tenure.sim.profile import PROFILES
 from tenure.sim.scenarios import FROZEN_LEADER, SCENARIOS
@@ -144,6 +145,15 @@ def test_h35_a_directory_put_back_from_a_copy() -> None:
     guard_is_needed("H35")
 
 
+@pytest.mark.parametrize("name", GRANT_SCENARIOS)
+def test_each_guard_of_grants_is_needed(name: str) -> None:
+    guard_is_needed(name)
+
+
+def test_h48_a_holder_whose_clock_stops_is_reported() -> None:
+    assert judge("H48").as_expected
+
+
 def test_s01_decisions_on_an_old_state() -> None:
     guard_is_needed("S01")
 
@@ -203,7 +213,7 @@ def test_the_monitor_sees_and_does_not_steer() -> None:
 
 
 def test_every_hazard_has_a_row() -> None:
-    assert names() == [f"H{number:02}" for number in range(1, 36)] + [f"S{number:02}" for number in range(1, 20)]
+    assert names() == [f"H{number:02}" for number in range(1, 49)] + [f"S{number:02}" for number in range(1, 20)]
 
 
 def test_what_is_not_played_says_why() -> None:

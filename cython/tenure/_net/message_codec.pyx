@@ -15,14 +15,15 @@ from tenure._core.blob cimport BlobBlock, blob_block_add, blob_block_new, blob_b
 from tenure._core.vec cimport Vec
 from tenure._net.wire cimport wire_get16, wire_get32, wire_get64, wire_put32, wire_put64
 from tenure._raft.types cimport (
-    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_READ_INDEX_RESP, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration, Entry,
+    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_GRANT, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration, Entry,
     Snapshot, entry_bytes, message_release,
 )
 
 cdef enum:
     SCALARS_BYTES = 160
     TIME_FIELDS_BYTES = 16
-    ALL_FIELDS_BYTES = 40           # with the three fields for freshness
+    FRESH_FIELDS_BYTES = 40         # with the three fields for freshness
+    ALL_FIELDS_BYTES = 48
     MAX_FIELDS_BYTES = 4096        # a later build may have more, within reason
     TO_VOTER = 128
     ENTRY_HEADER_BYTES = 24
@@ -30,8 +31,10 @@ cdef enum:
 
 
 cdef inline uint32_t more_fields_bytes(const Message* message) noexcept nogil:
-    """The fields for freshness are left out when all are 0, which is what a reader takes for missing ones."""
-    return ALL_FIELDS_BYTES if message.instance or message.fresh_ns or message.fresh_index else TIME_FIELDS_BYTES
+    """The last fields are left out when they are 0, which is what a reader takes for missing ones."""
+    if message.grant_ns:
+        return ALL_FIELDS_BYTES
+    return FRESH_FIELDS_BYTES if message.instance or message.fresh_ns or message.fresh_index else TIME_FIELDS_BYTES
 
 
 cdef inline uint64_t fields_bytes(const Message* message, uint16_t version) noexcept nogil:
@@ -107,10 +110,12 @@ cdef char* message_encode(const Message* message, uint16_t version, char* into) 
         wire_put32(into + SCALARS_BYTES, more_fields_bytes(message))
         wire_put64(into + SCALARS_BYTES + 4, <uint64_t>message.time_ns)
         wire_put64(into + SCALARS_BYTES + 12, <uint64_t>message.wall_ns)
-    if version >= 2 and more_fields_bytes(message) == ALL_FIELDS_BYTES:
+    if version >= 2 and more_fields_bytes(message) >= FRESH_FIELDS_BYTES:
         wire_put64(into + SCALARS_BYTES + 20, message.instance)
         wire_put64(into + SCALARS_BYTES + 28, <uint64_t>message.fresh_ns)
         wire_put64(into + SCALARS_BYTES + 36, message.fresh_index)
+    if version >= 2 and message.grant_ns:
+        wire_put64(into + SCALARS_BYTES + 44, <uint64_t>message.grant_ns)
     for i in range(message.entries.size):
         entry = &message.entries.data[i]
         payload_bytes = entry_bytes(entry)
@@ -226,10 +231,12 @@ cdef const char* get_more_fields(const char* at, const char* end, Message* into)
         into.time_ns = <int64_t>wire_get64(at)
     if size >= 16:
         into.wall_ns = <int64_t>wire_get64(at + 8)
-    if size >= ALL_FIELDS_BYTES:      # these three only make sense together
+    if size >= FRESH_FIELDS_BYTES:    # these three only make sense together
         into.instance = wire_get64(at + 16)
         into.fresh_ns = <int64_t>wire_get64(at + 24)
         into.fresh_index = wire_get64(at + 32)
+    if size >= ALL_FIELDS_BYTES:
+        into.grant_ns = <int64_t>wire_get64(at + 40)
     return at + size
 
 
@@ -244,7 +251,7 @@ cdef CodecResult message_decode(const char* data, size_t size, uint16_t version,
     into.reject = data[1] == 1
     into.refusal = <uint8_t>data[3] & ~TO_VOTER
     into.to_voter = (<uint8_t>data[3] & TO_VOTER) != 0
-    if into.type < MSG_APP or into.type > MSG_READ_INDEX_RESP or <uint8_t>data[1] > 1 or into.refusal > REFUSED_BEHIND:
+    if into.type < MSG_APP or into.type > MSG_GRANT or <uint8_t>data[1] > 1 or into.refusal > REFUSED_BEHIND:
         return CODEC_MALFORMED
     if <uint8_t>data[2] != (1 if into.type == MSG_SNAP else 0):
         return CODEC_MALFORMED

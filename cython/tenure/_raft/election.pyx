@@ -8,7 +8,9 @@ pre-vote and starts no campaign, whatever asked for it, and the refusal changes 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_release
+from tenure._raft.granting cimport grants_review
 from tenure._raft.guards cimport GUARD_ONE_CHANGE, GUARD_WITHDRAW_FIRST, guard_on
+from tenure._raft.holding cimport holding_end
 from tenure._raft.lease_rule cimport fail, lease_open, lease_withdraw
 from tenure._raft.log cimport log_last_index, log_last_term, log_matches, log_term, log_up_to_date
 from tenure._raft.membership_status cimport (
@@ -23,7 +25,7 @@ from tenure._raft.progress cimport become_replicate, progress_of, progress_reset
 from tenure._raft.promise cimport promise_remaining
 from tenure._raft.quorum cimport quorum_joint_vote, quorum_vote
 from tenure._raft.reads cimport reads_fail
-from tenure._raft.replication cimport append_entries, broadcast_append, is_voter
+from tenure._raft.replication cimport append_entries, broadcast_append, is_voter, may_release
 from tenure._raft.state cimport Progress, Raft, Vote
 from tenure._raft.types cimport (
     CANDIDATE,
@@ -72,6 +74,7 @@ cdef void reset(Raft* r, uint64_t term) noexcept nogil:
             lease_withdraw(r)
         else:
             r.lease_late_clear = True
+    holding_end(r)
     reads_fail(r)
     if r.term != term:
         r.term = term
@@ -82,7 +85,7 @@ cdef void reset(Raft* r, uint64_t term) noexcept nogil:
     r.election_timeout = r.config.election_ticks + <int32_t>(next_random(r) % <uint64_t>r.config.election_ticks)
     r.campaign_at_ns = 0
     r.transferee = NO_MEMBER
-    r.transfer_sent = False
+    r.transfer_sent = r.is_stepping_down = False
     r.release_term = 0
     r.votes.clear()
     r.uncommitted_bytes = 0
@@ -104,6 +107,7 @@ cdef void become_follower(Raft* r, uint64_t term, uint64_t lead) noexcept nogil:
 
 cdef void become_pre_candidate(Raft* r) noexcept nogil:
     # Neither term nor vote changes: nothing of it has to be durable.
+    holding_end(r)
     r.votes.clear()
     r.lead = NO_MEMBER
     r.role = PRE_CANDIDATE
@@ -220,12 +224,19 @@ cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
 
 
 cdef void step_down(Raft* r) noexcept nogil:
-    """Withdraw the lease for this term, release the promises to the best active voter, and become a follower."""
+    """Withdraw the lease for this term, release the promises to the best active voter, and become a follower.
+
+    While grants stand, it only recalls them. It is called again until they have ended.
+    """
     cdef Progress* best = NULL
     cdef Progress* p
     cdef Message* m
     cdef size_t i
     lease_withdraw(r)
+    if not may_release(r):
+        r.is_stepping_down = True
+        grants_review(r)
+        return
     for i in range(r.progress.size):
         p = &r.progress.data[i]
         if p.id == r.config.id or p.is_learner or p.silent_ticks > 2 * r.config.heartbeat_ticks:

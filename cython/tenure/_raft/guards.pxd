@@ -1,5 +1,5 @@
 """The guards that the proof build can switch off, one bit each. They are numbered like the hazards in
-docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at 41.
+docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at 41. H40 and later take free bits.
 """
 
 from libc.stdint cimport uint64_t
@@ -40,6 +40,17 @@ cdef enum Guard:
     GUARD_WALL_CLOCK = 54           # S14: no wall clock touches the group's time
     GUARD_FINAL = 59                # S19: a repetition says that it is one, so its answer is final (client's side)
     GUARD_WORD = 35                 # H35: a member whose log ends before what it acknowledged does not vote as if it had not
+    GUARD_GRANT_IN_LEASE = 36       # H36: a grant ends within the lease
+    GUARD_GRANT_RELEASE = 37        # H37: no promise is released while a grant stands
+    GUARD_GRANT_APPLIED = 38        # H38: a holder reads once it has applied what it has received (reader's side)
+    GUARD_GRANT_READING = 39        # H39: a grant answers a reading of this process
+    GUARD_GRANT_ENDS = 48           # H40: commits wait for a holder only until its grant has run out
+    GUARD_GRANT_RECEIVED = 49       # H41: a member gets a grant only if it has received all that is committed
+    GUARD_GRANT_BINDS = 50          # H42: a giver neither votes nor campaigns while its grant stands
+    GUARD_GRANT_CLEARED = 52        # H43: no grant is accepted for a reading from before the word was cleared
+    GUARD_GRANT_CHANGE = 53         # H44: no change of membership is committed while a grant stands
+    GUARD_GRANT_SYNC = 55           # H45: a report is no acknowledgement
+    GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits waits for its next grant
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

@@ -18,4 +18,5 @@ cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil       # proof build
 cdef void lease_update(Raft* r) noexcept nogil
 # Call before switching to `to`, because the lease was computed for the old voters. Call `lease_update` afterwards.
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil
-cdef void fail(Raft* r, int code) noexcept nogil        # the member stops; its lease is gone
+cdef void grant_clear(Raft* r) noexcept nogil           # this member's own grant ends, and all that it has asked for
+cdef void fail(Raft* r, int code) noexcept nogil        # the member stops; its lease and its grant are gone

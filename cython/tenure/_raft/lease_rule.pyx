@@ -89,8 +89,17 @@ cdef void next_generation(Raft* r) noexcept nogil:
         r.lease_generation = after
 
 
+cdef void grant_clear(Raft* r) noexcept nogil:
+    cdef int i
+    r.holding.cleared_ns = r.holding.asked_ns
+    for i in range(2):
+        if r.holding.words[i] != NULL:
+            lease_invalidate(r.holding.words[i])
+
+
 cdef void lease_suspend(Raft* r) noexcept nogil:
     r.lease_suspended = True
+    grant_clear(r)
     if r.lease != NULL and r.role == LEADER and not r.lease_cleared:
         next_generation(r)
     invalidate_dependents(r)
@@ -126,6 +135,7 @@ cdef void lease_close_dependents(Raft* r) noexcept nogil:
 cdef void fail(Raft* r, int code) noexcept nogil:
     if r.failed == OK:
         lease_withdraw(r)
+        grant_clear(r)
         r.failed = code
 
 

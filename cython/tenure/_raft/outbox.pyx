@@ -71,6 +71,7 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
             message.stamp_ns = r.now_ns     # without leases it tells in which order messages were sent
         if r.now_ns > 0 and not r.lease_cleared:
             message.promise_ns = r.config.promise_ns
+        message.grant_ns = r.config.grant_ns
         message.time_ns = raft_time_ns(r, r.now_ns)
     elif is_reply(type):
         message.time_ns = raft_time_ns(r, r.now_ns)

@@ -9,6 +9,8 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil     # what w
 # How long a promise still forbids to vote for, or to be, `candidate` at `term`; 0 = free.
 cdef int64_t promise_remaining(
     const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil
+# Raises the bound, so that a restart waits at least this long. Returns whether that is durable.
+cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil
 cdef void promise_on_start(Raft* r) noexcept nogil
 cdef void promise_on_clock(Raft* r) noexcept nogil
 # the stored bound may be outdated: wait out the longest possible promise

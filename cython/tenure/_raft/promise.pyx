@@ -7,12 +7,14 @@ promises made up to that term do not bind in release_term + 1.
 
 A member that restarts has forgotten what it promised, so it waits out the longest promise it ever made. That bound is hard
 state: a promise is never longer than the bound that is already durable; a leader that asks for more gets less until then.
+
+A grant binds its giver like a promise to nobody, which no release ends (rule 14).
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 
-from tenure._raft.guards cimport GUARD_OWN_FIELD, GUARD_RESTART, guard_on
-from tenure._raft.state cimport Raft
+from tenure._raft.guards cimport GUARD_GRANT_BINDS, GUARD_OWN_FIELD, GUARD_RESTART, guard_on
+from tenure._raft.state cimport Raft, grants_remaining_ns
 from tenure._raft.types cimport MAX_PROMISE_NS, NO_MEMBER, Message
 
 
@@ -32,16 +34,27 @@ cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
             r.bound_shrink_at_ns = 0
 
 
+cdef int64_t durable_bound(const Raft* r) noexcept nogil:
+    cdef int64_t bound = min(r.promise_bound_ns, r.promise_bound_durable_ns)
+    cdef size_t i
+    for i in range(r.writes.size):  # a crash may find any of these bounds on the disk
+        bound = min(bound, r.writes.data[i].promise_bound_ns)
+    return bound
+
+
+cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil:
+    r.promise_bound_ns = max(r.promise_bound_ns, length_ns)
+    r.bound_shrink_at_ns = 0
+    return durable_bound(r) >= length_ns
+
+
 cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
     """Promise to the sender of an accepted leader message, from this input's clock reading on."""
     cdef int64_t promised
-    cdef size_t i
     if m.promise_ns <= 0 or m.promise_ns > MAX_PROMISE_NS or r.now_ns <= 0:
         return 0
     grow_or_shrink_bound(r, m.promise_ns)
-    promised = min(m.promise_ns, min(r.promise_bound_ns, r.promise_bound_durable_ns))
-    for i in range(r.writes.size):  # a crash may find any of these bounds on the disk
-        promised = min(promised, r.writes.data[i].promise_bound_ns)
+    promised = min(m.promise_ns, durable_bound(r))
     if promised > 0:
         r.promise_until_ns = max(r.promise_until_ns, r.now_ns + promised)
         r.promise_holder = m.from_
@@ -53,6 +66,8 @@ cdef int64_t promise_remaining(
         const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil:
     if r.now_ns <= 0 or r.restart_wait_ns != 0:
         return INT64_MAX  # without a clock, the promise must be assumed to hold
+    if grants_remaining_ns(r) != 0 and guard_on(r.config.guards_off, GUARD_GRANT_BINDS):
+        return grants_remaining_ns(r)
     if r.now_ns >= r.promise_until_ns:
         return 0
     if candidate == r.promise_holder:

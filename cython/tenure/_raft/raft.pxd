@@ -65,6 +65,7 @@ cdef int raft_propose_conf_change(
 cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nogil
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
 # Clears the word for the term, releases the promises to the best follower, steps down: graceful stop, stalled disk.
+# With grants, the member leads until they have ended, and refuses proposals.
 cdef int raft_step_down(Raft* r, int64_t now_ns) noexcept nogil
 # The state machine is rolling back below `applied`: there is no lease until it has caught up.
 cdef void raft_suspend_lease(Raft* r, int64_t now_ns) noexcept nogil

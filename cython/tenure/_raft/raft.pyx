@@ -28,8 +28,10 @@ from tenure._raft.election cimport (
     vote_is_forbidden,
 )
 from tenure._raft.freshness cimport freshness_confirm, freshness_on_applied, freshness_on_leader_message
+from tenure._raft.granting cimport grants_are_awaited, grants_on_report, grants_review
 from tenure._raft.group_time cimport time_heard, wall_heard
 from tenure._raft.guards cimport GUARD_ACKNOWLEDGEMENT, GUARD_OWN_FIELD, GUARD_TRANSFER_CLEARS, guard_on
+from tenure._raft.holding cimport holding_on_grant, holding_on_leader_message
 from tenure._raft.lease_rule cimport (
     fail, lease_close_dependents, lease_on_vote, lease_suspend, lease_update, lease_withdraw,
 )
@@ -60,6 +62,7 @@ from tenure._raft.replication cimport (
     hand_over_if_caught_up,
     is_voter,
     join_group,
+    maybe_commit,
     maybe_send_append,
     on_append,
     on_append_reply,
@@ -92,6 +95,8 @@ from tenure._raft.types cimport (
     MAX_PROMISE_NS,
     MSG_APP,
     MSG_APP_RESP,
+    MSG_GRANT,
+    MSG_GRANT_REPORT,
     MSG_HEARTBEAT,
     MSG_HEARTBEAT_RESP,
     MSG_PRE_VOTE,
@@ -151,6 +156,7 @@ cdef bint config_is_sane(const RaftConfig* c) noexcept nogil:
         and c.max_inflight_messages >= 1
         and c.max_pending_reads >= 0
         and 0 <= c.promise_ns <= MAX_PROMISE_NS
+        and 0 <= c.grant_ns <= MAX_PROMISE_NS
         and 0 <= c.rate_numerator < c.rate_denominator <= 1000
         and c.granularity_ns >= 0
         and c.on_removal <= REMOVAL_HAND_OVER
@@ -172,6 +178,8 @@ cdef Raft* raft_new(
         r.config.max_entry_bytes = config.max_message_bytes
     if config.disable_change_validation:
         r.config.promise_ns = 0     # leases rest on the validation of changes (H17)
+    if r.config.promise_ns == 0:
+        r.config.grant_ns = 0
     r.random = config.seed * 0x9E3779B97F4A7C15ULL + config.id
     while config.found_by_all and r.config.nonce == 0:
         r.config.nonce = next_random(r)
@@ -226,6 +234,7 @@ cdef void raft_free(Raft* r) noexcept nogil:
         lease_invalidate(r.lease)
         lease_release(r.lease)
     lease_close_dependents(r)
+    r.given.release()
     log_release(&r.log)
     progress_release(&r.progress)
     r.departed.release()
@@ -338,10 +347,24 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
     elif m.type == MSG_READ_INDEX:
         if reads_add(r, m.read_id, m.from_) != OK:
             refuse_remote_read(r, m)
+    elif m.type == MSG_GRANT_REPORT:
+        grants_on_report(r, m)
+        resume_after_grants(r)
     elif m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP:
         # A vote is not a promise, however late it arrives.
         if not m.reject and not guard_on(r.config.guards_off, GUARD_ACKNOWLEDGEMENT):
             lease_on_vote(r, p)
+
+
+cdef void resume_after_grants(Raft* r) noexcept nogil:
+    """Do what has waited for a holder. A leader that gives grants announces a commit once it has applied it."""
+    if r.given.size == 0 and not r.is_stepping_down:
+        return
+    maybe_commit(r)
+    if r.is_stepping_down:
+        step_down(r)
+    elif r.transferee != NO_MEMBER:
+        hand_over_if_caught_up(r)
 
 
 cdef void refuse_remote_read(Raft* r, const Message* m) noexcept nogil:
@@ -366,6 +389,9 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
             on_heartbeat(r, m)
         else:
             on_snapshot(r, m)
+        holding_on_leader_message(r, m)
+    elif m.type == MSG_GRANT:
+        holding_on_grant(r, m)
     elif m.type == MSG_PRE_VOTE_RESP or m.type == MSG_VOTE_RESP:
         learn_commit(r, m)
         if r.role != FOLLOWER:
@@ -395,7 +421,9 @@ cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil:
 
 cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil:
     cdef int32_t left
-    if r.role == LEADER:
+    if r.role == LEADER and (r.is_stepping_down or grants_are_awaited(r)):
+        left = 1
+    elif r.role == LEADER:
         left = min(
             r.config.heartbeat_ticks - r.heartbeat_elapsed, r.config.election_ticks - r.election_elapsed)
     elif r.campaign_at_ns != 0 or r.lease_late_clear:
@@ -481,6 +509,8 @@ cdef void tick_leader(Raft* r) noexcept nogil:
         broadcast_heartbeat(r, r.round)
         freshness_confirm(r)    # a sole voter gets no replies
     lease_update(r)
+    grants_review(r)
+    resume_after_grants(r)
 
 
 cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil:
@@ -496,7 +526,7 @@ cdef int may_propose(Raft* r) noexcept nogil:
         return ERR_NOT_LEADER
     if progress_of(r, r.config.id) == NULL or r.leaving_index != 0:
         return ERR_REMOVED
-    if r.transferee != NO_MEMBER:
+    if r.transferee != NO_MEMBER or r.is_stepping_down:
         return ERR_TRANSFER
     return OK
 
@@ -540,6 +570,7 @@ cdef int raft_propose_conf_change(
     code = may_propose(r)
     if code == OK:
         code = propose_change(r, change, index, refused)
+        grants_review(r)
     return code if code != OK else r.failed
 
 
@@ -581,6 +612,7 @@ cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil:
         return ERR_TRANSFER
     r.transferee = target
     r.election_elapsed = 0  # the hand-over has one election timeout to succeed
+    grants_review(r)
     if not hand_over_if_caught_up(r):
         maybe_send_append(r, p, True)
     return r.failed

@@ -13,7 +13,8 @@ from libc.string cimport memcpy
 from tenure._core.blob cimport Blob
 from tenure._raft.changer cimport configuration_is_sane, ids_contain
 from tenure._raft.freshness cimport freshness_on_reply
-from tenure._raft.guards cimport GUARD_TRANSFER_CLEARS, GUARD_WORD, guard_on
+from tenure._raft.granting cimport grants_allow
+from tenure._raft.guards cimport GUARD_GRANT_RELEASE, GUARD_TRANSFER_CLEARS, GUARD_WORD, guard_on
 from tenure._raft.lease_rule cimport fail, lease_on_reply, lease_withdraw
 from tenure._raft.log cimport (
     log_append,
@@ -54,7 +55,7 @@ from tenure._raft.progress cimport (
 from tenure._raft.promise cimport promise_make
 from tenure._raft.quorum cimport quorum_selection
 from tenure._raft.reads cimport own_term_committed, reads_on_ack, reads_on_own_term_commit
-from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Progress, Raft, tells_applied_only
+from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Progress, Raft, grants_remaining_ns, tells_applied_only
 from tenure._raft.types cimport (
     ENTRY_HOST,
     ENTRY_ROOM_BYTES,
@@ -231,15 +232,22 @@ cdef uint64_t quorum_stored(Raft* r) noexcept nogil:
 
 
 cdef bint maybe_commit(Raft* r) noexcept nogil:
-    """Commit what a quorum stored, if it is of the own term (Raft, section 5.4.2)."""
+    """Commit what a quorum stored, if it is of the own term (Raft, section 5.4.2) and all holders of grants have it."""
     cdef bint first_of_term = not own_term_committed(r)
     cdef uint64_t index = quorum_stored(r)
+    if r.given.size:
+        index = grants_allow(r, index)
     if index <= r.log.committed or not log_matches(&r.log, index, r.term):
         return False
     r.log.committed = index
     if first_of_term:
         reads_on_own_term_commit(r)
     return True
+
+
+cdef bint may_release(const Raft* r) noexcept nogil:
+    """Grants rest on the promises (rule 16)."""
+    return grants_remaining_ns(r) == 0 or not guard_on(r.config.guards_off, GUARD_GRANT_RELEASE)
 
 
 cdef bint hand_over_if_caught_up(Raft* r) noexcept nogil:
@@ -251,7 +259,7 @@ cdef bint hand_over_if_caught_up(Raft* r) noexcept nogil:
     cdef Message* message
     if r.transfer_sent or p == NULL or p.match != log_last_index(&r.log):
         return False
-    if p.silent_ticks > 2 * r.config.heartbeat_ticks:
+    if p.silent_ticks > 2 * r.config.heartbeat_ticks or not may_release(r):
         return False
     if guard_on(r.config.guards_off, GUARD_TRANSFER_CLEARS):
         lease_withdraw(r)

@@ -8,6 +8,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 
 from tenure._core.lease cimport LeaseWord
 from tenure._core.vec cimport Vec
+from tenure._raft.guards cimport GUARD_GRANT_ENDS, guard_on
 from tenure._raft.types cimport Configuration, Entry, HardState, Message, ReadState, Snapshot
 
 cdef enum ProgressState:
@@ -76,6 +77,31 @@ cdef struct Progress:
     int32_t window_count
     uint64_t window_bytes
 
+cdef struct Given:
+    # The grants to one member (granting.pyx). No change of role or term touches this; instants are by the own clock.
+    uint64_t id
+    uint64_t instance       # the process that has them
+    int64_t until_ns        # commits wait for it until then; 0 = they do not
+    uint64_t received       # what it has reported
+    int64_t clock_ns        # its latest reading that a grant has answered; 0 = it is still catching up
+    int64_t given_ns
+    bint recalled
+    uint64_t awaited_index  # a quorum has stored this, and it has not reported it; 0 = nothing waits for it
+    int64_t awaited_ns
+    int64_t late_ns         # by how much it delays a commit, on average
+    int64_t pause_ns        # for which it was last refused grants
+    int64_t paused_until_ns
+
+cdef struct Holding:
+    # This member's own grant (holding.pyx).
+    LeaseWord* words[2]     # for readers in this process and in attached ones; null = none
+    int64_t wanted_until_ns
+    int64_t offered_ns      # as `Message.grant_ns` of the present leader
+    bint is_asking          # the leader may be waiting for this member
+    uint64_t reported
+    int64_t asked_ns        # the latest reading that a report has carried
+    int64_t cleared_ns      # ... when the word was last cleared
+
 cdef struct PendingRead:
     uint64_t read_id
     uint64_t from_          # member that asked
@@ -138,6 +164,7 @@ cdef struct RaftConfig:
     uint64_t max_uncommitted_bytes
     int32_t max_pending_reads
     int64_t promise_ns      # D, asked of every peer; 0 = no leases, every read is a ReadIndex round
+    int64_t grant_ns        # G, three heartbeats; 0 = this member gives no grants
     int64_t rate_numerator      # r, bound on the rate error of any member's clock, as a fraction
     int64_t rate_denominator
     int64_t granularity_ns  # g
@@ -222,6 +249,12 @@ cdef struct Raft:
     uint64_t told_commit    # highest commit index any message carried in this term
     uint64_t rate_alarms    # peers newly refused for their clock's rate, ever
 
+    # grants
+    Vec[Given] given
+    bint is_stepping_down   # as soon as all grants have ended
+    uint64_t grant_pauses   # members that were refused grants for delaying commits, ever
+    Holding holding
+
     # ReadIndex
     uint64_t round          # the latest round of this term
     bint round_open         # its heartbeats have not left yet
@@ -237,6 +270,20 @@ cdef struct Raft:
     HardState told_hard
     uint64_t told_lead
     uint8_t told_role
+
+
+cdef inline bint grant_stands(const Raft* r, const Given* g) noexcept nogil:
+    """Without a clock, it must be assumed to stand."""
+    return g.until_ns != 0 and (r.now_ns < g.until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_ENDS))
+
+
+cdef inline int64_t grants_remaining_ns(const Raft* r) noexcept nogil:
+    """How long the grants that this member gave still bind it; 0 = none does."""
+    cdef int64_t remaining_ns = 0
+    cdef size_t i
+    for i in range(r.given.size):
+        remaining_ns = max(remaining_ns, r.given.data[i].until_ns - r.now_ns)
+    return remaining_ns
 
 
 cdef inline bint tells_applied_only(const Raft* r) noexcept nogil:

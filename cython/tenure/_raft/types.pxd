@@ -86,6 +86,9 @@ cdef enum MessageType:
     MSG_TIMEOUT_NOW = 10
     MSG_READ_INDEX = 11
     MSG_READ_INDEX_RESP = 12
+    # Only between members that know grants (granting.pyx).
+    MSG_GRANT_REPORT = 13   # has the log up to `index`, and asks for a grant; with `reject`: has cleared its word
+    MSG_GRANT = 14          # for `grant_ns` from the receiver's reading `peer_clock_ns`; 0: give the grant back
 
 cdef enum Refusal:
     # Reasons for a refusal, beyond Raft's own rules and promises, that an operator should know about.
@@ -182,6 +185,7 @@ cdef struct Message:
     uint64_t instance       # the process that read `peer_clock_ns` (reply) or `fresh_ns` (leader's message); 0 = unknown
     int64_t fresh_ns        # APP, HEARTBEAT, SNAP: a `peer_clock_ns` of the receiver, confirmed (freshness.pyx); 0 = none
     uint64_t fresh_index    # nothing above this index was committed when the receiver read `fresh_ns`
+    int64_t grant_ns        # APP, HEARTBEAT, SNAP: the longest grant that this leader gives; GRANT: its length
     Vec[Entry] entries
     Snapshot* snapshot      # SNAP
 

@@ -14,10 +14,10 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tenure.sim.coverage import TARGETS, Coverage
+from tenure.sim.coverage import GRANT_TARGETS, TARGETS, Coverage
 from tenure.sim.guards import WITH_GUARD_SEEDS, Row, render_row, summary, table
 from tenure.sim.hunting import make_small
-from tenure.sim.profile import PROFILES, Profile, random_profile
+from tenure.sim.profile import PROFILES, Profile, random_profile, with_grants
 from tenure.sim.simulation import GUARDS, PLANTED, Simulation, SimulationReport
 from tenure.sim.text import named
 
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 RANDOM = "random"
+RANDOM_GRANTS = "random-grants"
+WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)  # for which followers ask for grants, by seed
 
 
 def seeds(text: str) -> range:
@@ -49,10 +51,17 @@ def world(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
     """The profile of each seed."""
 
     def of(seed: int) -> Profile:
-        profile = random_profile(seed) if name == RANDOM else PROFILES[name]
+        profile = PROFILES[name] if name in PROFILES else random_profile(seed)
+        if name == RANDOM_GRANTS:
+            profile = with_grants(profile, WANTED_NS[seed % len(WANTED_NS)])
         return dataclasses.replace(profile, **changes)  # type: ignore[arg-type]
 
     return of
+
+
+def targets_of(chosen: argparse.Namespace) -> dict[str, int]:
+    """What a long run must cover."""
+    return GRANT_TARGETS if world(chosen.profile, assignments(chosen.set))(1).grants_wanted_ns else TARGETS
 
 
 class Progress:
@@ -88,7 +97,7 @@ class Progress:
 def finish(progress: Progress, coverage: Coverage, first: int, last: int, chosen: argparse.Namespace) -> None:
     """Print the coverage, and write it to a file if requested."""
     progress.end()
-    targets = TARGETS if chosen.command == "long" else None
+    targets = targets_of(chosen) if chosen.command == "long" else None
     rate = coverage.counters["operations"] / progress.seconds
     print(f"profile {chosen.profile}, seeds {first}:{last + 1}, {chosen.operations} operations each")
     print(f"{progress.seconds:.1f} s, {rate:.0f} operations a second")
@@ -158,7 +167,7 @@ def long(chosen: argparse.Namespace) -> int:
         progress.show(seed, coverage)
         if not report.ok:
             show(report, chosen)
-        lacking = coverage.lacking()
+        lacking = coverage.lacking(targets_of(chosen))
         if not report.ok or not lacking or progress.seconds > chosen.max_seconds:
             break
         seed += 1
@@ -187,7 +196,7 @@ def guards(chosen: argparse.Namespace) -> int:
 
 def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
     """The options of every command that plays seeds."""
-    parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM], default=profile)
+    parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM, RANDOM_GRANTS], default=profile)
     parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
     parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"of {', '.join([*GUARDS, *PLANTED])}")
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=INTEGER", help="change the profile")

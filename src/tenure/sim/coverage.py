@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from tenure.sim.simulation import SimulationReport
 
-__all__ = ["MARKS", "TARGETS", "Coverage"]
+__all__ = ["GRANT_TARGETS", "MARKS", "TARGETS", "Coverage"]
 
 # What the table shows first, and the counter behind it.
 MARKS: dict[str, str] = {
@@ -30,6 +30,8 @@ MARKS: dict[str, str] = {
     "late TimeoutNow messages": "late_timeout_now",
     "membership changes": "changes",
     "reads in the last 5 ms of a lease": "late_lease_reads",
+    "grants begun": "grant_spans",
+    "holders paused for delaying commits": "grant_pauses",
     "snapshots taken": "snapshots",
     "snapshots installed": "snapshots_installed",
     "disk stalls": "disk_stalls",
@@ -53,6 +55,12 @@ TARGETS: dict[str, int] = {
     "late_lease_reads": 1_000,
     "lease_read_percent": 50,
 }
+GRANT_TARGETS: dict[str, int] = TARGETS | {
+    "late_lease_reads": 0,
+    "lease_read_percent": 0,
+    "grant_spans": 10_000,
+    "grant_read_percent": 34,
+}
 
 
 class Coverage:
@@ -74,7 +82,7 @@ class Coverage:
     @property
     def reads(self) -> int:
         """Reads that reached a member, by whatever way."""
-        names = ("lease_reads", "read_index_leader", "read_index_follower")
+        names = ("lease_reads", "grant_reads", "read_index_leader", "read_index_follower")
         return sum(self.counters[name] for name in names)
 
     @property
@@ -82,9 +90,15 @@ class Coverage:
         """The share of them that a lease answered."""
         return 100 * self.counters["lease_reads"] / self.reads if self.reads else 0.0
 
+    @property
+    def grant_read_percent(self) -> float:
+        """The share of them that a follower answered under a grant."""
+        return 100 * self.counters["grant_reads"] / self.reads if self.reads else 0.0
+
     def reached(self, name: str) -> float:
         """Return the count for a target."""
-        return self.lease_read_percent if name == "lease_read_percent" else self.counters[name]
+        shares = {"lease_read_percent": self.lease_read_percent, "grant_read_percent": self.grant_read_percent}
+        return shares.get(name, self.counters[name])
 
     def lacking(self, targets: Mapping[str, int] = TARGETS) -> dict[str, int]:
         """The targets that are not reached yet."""
@@ -96,8 +110,9 @@ class Coverage:
         for label, name in MARKS.items():
             wanted = (targets or {}).get(name)
             rows.append((label, f"{self.counters[name]}", "" if wanted is None else f"of {wanted}"))
-        share = (targets or {}).get("lease_read_percent")
-        rows.append(("reads by lease", f"{self.lease_read_percent:.1f} %", "" if share is None else f"of {share} %"))
+        for label, name in (("reads by lease", "lease_read_percent"), ("reads by grant", "grant_read_percent")):
+            share = (targets or {}).get(name)
+            rows.append((label, f"{self.reached(name):.1f} %", "" if share is None else f"of {share} %"))
         rows.append(("runs with a violation", str(self.violations), ""))
         width = max(len(label) for label, _, _ in rows)
         return "\n".join(f"{label:<{width}}  {value:>12}  {wanted}".rstrip() for label, value, wanted in rows)
@@ -109,5 +124,6 @@ class Coverage:
             "violations": self.violations,
             "simulated_ns": self.simulated_ns,
             "lease_read_percent": round(self.lease_read_percent, 3),
+            "grant_read_percent": round(self.grant_read_percent, 3),
             "counters": dict(self.counters),
         }

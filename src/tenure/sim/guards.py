@@ -17,6 +17,7 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from tenure.sim.grant_scenarios import FROZEN_HOLDER
 from tenure.sim.scenarios import FROZEN_LEADER, SCENARIOS, Scenario
 from tenure.sim.simulation import InvariantViolation, Simulation, StaleHistory
 
@@ -88,6 +89,11 @@ HAZARDS: dict[str, Elsewhere] = {
         "the first member of a group that grew loses its disk and begins a group of one",
         "until the two groups meet nothing can tell: what is tested is that neither takes over the other's log then",
         ("tests/unit/raft/test_founding.py::test_h33_a_group_begun_anew_is_another_one",),
+    ),
+    "H47": Elsewhere(
+        "a holder returns a key that another client saw expire",
+        "needs a store whose own clock is behind the log that it has received, which only the unit tests have",
+        ("tests/unit/store/test_received.py::test_h47_time_in_a_received_entry_puts_an_expiry_in_doubt",),
     ),
 }
 _STORE = "tests/unit/store/"
@@ -161,7 +167,7 @@ HAZARDS |= {
         ("tests/unit/dynamodb/test_date.py",),
     ),
 }
-BEYOND_GUARDS = "H09"
+BEYOND_GUARDS = {"H09": ("the leader's", FROZEN_LEADER), "H48": ("a holder's", FROZEN_HOLDER)}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -207,18 +213,18 @@ def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int,
 
 
 def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
-    """Compute one row. H09 is reversed: the checker must report what no guard can prevent."""
+    """Compute one row. H09 and H48 are reversed: the checker must report what no guard can prevent."""
     begun = time.perf_counter()
     if name in HAZARDS:
         elsewhere = HAZARDS[name]
         return Row(id=name, hazard=elsewhere.hazard, reason=elsewhere.reason, tests=elsewhere.tests)
-    if name == BEYOND_GUARDS:
-        return _judge_frozen_clock(begun)
+    if name in BEYOND_GUARDS:
+        return _judge_frozen_clock(name, begun)
     scenario = SCENARIOS[name]
     found_with, lease_reads = "", 0
     for seed in range(1, seeds + 1):
         report = scenario.play(name, seed, guarded=True)
-        lease_reads += report.counters["lease_reads"]
+        lease_reads += report.counters["lease_reads"] + report.counters["grant_reads"]
         if not report.ok and not found_with:
             found_with = report.explain()
     history_seed, told = first_seed(scenario, name, invariants=False) if scenario.history else (0, "")
@@ -238,10 +244,12 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
     )
 
 
-def _judge_frozen_clock(begun: float) -> Row:
+def _judge_frozen_clock(name: str, begun: float) -> Row:
+    whose, profile = BEYOND_GUARDS[name]
+
     def report_of(invariants: bool) -> tuple[int, str]:
         for seed in range(1, 11):
-            report = Simulation(seed, FROZEN_LEADER, invariants=invariants).run(operations=10_000)
+            report = Simulation(seed, profile, invariants=invariants).run(operations=10_000)
             if report.violations:
                 found = report.violations[0]
                 return seed, found.what if isinstance(found, InvariantViolation) else str(found)
@@ -249,9 +257,9 @@ def _judge_frozen_clock(begun: float) -> Row:
 
     seed, breaks = report_of(invariants=True)
     return Row(
-        id=BEYOND_GUARDS,
+        id=name,
         hazard="a hypervisor stops every guest clock",
-        world="the leader's clock stands still while its process runs on, cut off from the others",
+        world=f"{whose} clock stands still while its process runs on, cut off from the others",
         runs_with=1,
         breaks=breaks,
         seed=seed,
@@ -264,7 +272,7 @@ def _judge_frozen_clock(begun: float) -> Row:
 
 def names() -> list[str]:
     """Every hazard that has a row, in order."""
-    return sorted({*SCENARIOS, *HAZARDS, BEYOND_GUARDS})
+    return sorted({*SCENARIOS, *HAZARDS, *BEYOND_GUARDS})
 
 
 def table(
@@ -293,9 +301,9 @@ def render_row(row: Row) -> str:
     lines = [f"{row.id}  {row.hazard}"]
     if row.world:
         lines.append(f"     world    {row.world}")
-    if row.runs_with and row.id != BEYOND_GUARDS:
+    if row.runs_with and row.id not in BEYOND_GUARDS:
         found = row.found_with.split("\n")[0] if row.found_with else "nothing found"
-        reads = f", {row.lease_reads_with} lease reads" if row.lease_reads_with else ""
+        reads = f", {row.lease_reads_with} reads from memory" if row.lease_reads_with else ""
         lines.append(f"     with     {found} in {row.runs_with} seeds{reads}")
     if row.runs_with:
         broken = f"{row.breaks}, {after(row.seed)}" if row.seed else "NOTHING FOUND"

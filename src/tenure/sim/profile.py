@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["FAULTS", "PROFILES", "Profile", "random_profile"]
+__all__ = ["FAULTS", "PROFILES", "Profile", "random_profile", "with_grants"]
 
 US = 1_000
 MS = 1_000_000
@@ -70,6 +70,7 @@ class Profile:
     pre_vote: bool = True
     check_quorum: bool = True
     promise_ns: int = 990 * MS  # D; 0 = no leases
+    grants_wanted_ns: int = 0  # for which a follower asks for grants after a quorum read; 0 = no grants
     rate_numerator: int = 1  # r
     rate_denominator: int = 8
     granularity_ns: int = 1 * US  # g
@@ -162,6 +163,7 @@ class Profile:
     calm_after_ns: int = 20 * S  # faults pause after this long without a successful operation; 0 = never
     liveness_ns: int = 30 * S  # during such a pause, an operation must succeed this soon after the last fault
     write_liveness_ns: int = 0  # the same bound for writes; 0 = none
+    grant_wait_percent: int = 0  # of the time, commits may wait for holders of grants; 0 = no bound
     store: bool = False  # run the real store and its evaluation instead of registers
     observers: bool = False  # add watchers and lock holders
     began_ns: int = 0  # the wall clocks' Unix time at the start
@@ -328,6 +330,26 @@ _SWARM = Profile(
     retry_percent=30,
 )
 
+
+def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
+    """Return the same world with readers on all members, which ask for grants.
+
+    A grant is shorter than a promise, and its giver's clock counts, too. So every clock may jump only a little.
+    """
+    members = 3 if profile.members == 1 else profile.members
+    return dataclasses.replace(
+        profile,
+        members=members,
+        promise_ns=profile.promise_ns or Profile.promise_ns,
+        grants_wanted_ns=wanted_ns,
+        clients=profile.clients + 2 * members,
+        readers=profile.readers + 2 * members,
+        writer_think_max_ns=5 * profile.writer_think_max_ns,  # a register is read under a grant only between writes
+        clock_jump_max_ns=min(profile.clock_jump_max_ns, 50 * MS),
+        clock_jump_leader_max_ns=0,
+    )
+
+
 PROFILES: dict[str, Profile] = {
     "calm": Profile(),
     "lossy": _LOSSY,
@@ -345,6 +367,8 @@ PROFILES: dict[str, Profile] = {
     "swarm5": dataclasses.replace(_SWARM, members=5),
     "swarm-plain-raft": dataclasses.replace(_SWARM, pre_vote=False, check_quorum=False, change_every_ns=0),
     "swarm-no-lease": dataclasses.replace(_SWARM, promise_ns=0),
+    "grants": with_grants(_SWARM),
+    "grants5": with_grants(dataclasses.replace(_SWARM, members=5), 500 * MS),
     "two": dataclasses.replace(_SWARM, members=2),
     "single": dataclasses.replace(_CRASHES, members=1, crash_every_ns=6 * S),
     "seven": dataclasses.replace(_SWARM, members=7, spares=0),

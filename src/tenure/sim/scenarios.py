@@ -9,59 +9,27 @@ safety rests on neither. `partners` would name guards that have to go together w
 from __future__ import annotations
 
 import dataclasses
-from dataclasses import dataclass
 
+from tenure.sim.grant_scenarios import GRANT_SCENARIOS
 from tenure.sim.profile import MS, PROFILES, US, Profile, S
+from tenure.sim.scenario import (
+    AHEAD,
+    BEHIND,
+    DISAGREE,
+    LACKS,
+    LEADERS,
+    NO_WRITE,
+    READ_INDEX,
+    STALE_READ,
+    TIME,
+    UNSAFE_LEASE,
+    Scenario,
+    cut,
+    first_leads,
+)
 from tenure.sim.schedule import Fault
-from tenure.sim.simulation import Simulation, SimulationReport
 
 __all__ = ["FROZEN_LEADER", "JUMPING_FOLLOWER", "SCENARIOS", "Scenario"]
-
-
-TWO = "two members hold a valid lease"
-COMMIT = "an entry of a higher term is committed under a valid lease"
-BEHIND = "the lease holder has not applied what was applied elsewhere"
-AHEAD = "a message carries a commit index above its sender's applied index"
-STALE_READ = "a lease read is served where not everything applied elsewhere is applied"
-READ_INDEX = "a read is confirmed at an index below what was applied before it"
-LEADERS = "two leaders in one term"
-DISAGREE = "members disagree on a committed entry"
-LACKS = "a leader lacks a committed entry"
-NO_WRITE = "no write ended well for too long"
-TIME = "the group's time jumped or stood still"
-UNSAFE_LEASE = (TWO, COMMIT, BEHIND)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Scenario:
-    """A hazard, and a world in which the lack of its guard shows within `seeds` runs.
-
-    `breaks` names the invariants of which one must fail without the guard; where `history` is true, the clients'
-    history alone must then be unexplainable too, and without any `breaks` that is the only symptom. A guard that
-    is a setting rather than a piece of code is left out by `without`, the world that lacks the setting. `faults`,
-    where given, are played instead of drawn ones.
-    """
-
-    hazard: str
-    idea: str
-    profile: Profile
-    breaks: tuple[str, ...] = UNSAFE_LEASE
-    history: bool = True
-    partners: tuple[str, ...] = ()  # guards switched off together with it
-    without: Profile | None = None
-    faults: tuple[Fault, ...] | None = None
-    operations: int | None = 30_000
-    until_ns: int | None = None
-    seeds: int = 60
-
-    def play(self, name: str, seed: int, *, guarded: bool, invariants: bool = True) -> SimulationReport:
-        """One run, with the guard of this name or without it."""
-        profile, off = self.profile, set[str]()
-        if not guarded:
-            profile = self.without or profile
-            off = set(self.partners) if self.without else {name, *self.partners}
-        simulation = Simulation(seed, profile, off, invariants=invariants, faults=self.faults)
-        return simulation.run(operations=self.operations, until_ns=self.until_ns)
 
 
 # A cluster whose links break one at a time, and whose members vote whenever they are allowed to. It is almost idle, so
@@ -115,16 +83,6 @@ _STEADY = dataclasses.replace(
     apply_max_ns=0,
     stray_percent=20,
 )
-
-
-def _first_leads(members: int) -> tuple[Fault, ...]:
-    """The leader after two seconds hands over to member 1."""
-    return tuple(Fault(kind="transfer", at_ns=3 * S, member=member, other=1) for member in range(2, members + 1))
-
-
-def _cut(at_ns: int, member: int, other: int) -> Fault:
-    """Cut the link between two members for the rest of the scenario."""
-    return Fault(kind="partition", at_ns=at_ns, member=member, other=other, until_ns=9 * S)
 
 
 # The same, founded as hosts do it: member 1 leads.
@@ -287,9 +245,9 @@ SCENARIOS: dict[str, Scenario] = {
         idea="a leader of four is removed and loses touch with two of the others before they have heard of it",
         profile=dataclasses.replace(_STEADY, members=4),
         faults=(
-            *_first_leads(4),
+            *first_leads(4),
             Fault.membership(5 * S, 1, "remove 1"),
-            *(_cut(5_002_300 * US, 1, other) for other in (3, 4)),
+            *(cut(5_002_300 * US, 1, other) for other in (3, 4)),
         ),
         operations=None,
         until_ns=9 * S,
@@ -299,9 +257,9 @@ SCENARIOS: dict[str, Scenario] = {
         idea="two of three are about to be replaced; they do not hear that the change is committed",
         profile=dataclasses.replace(_STEADY, spares=2),
         faults=(
-            *_first_leads(3),
+            *first_leads(3),
             Fault.membership(5 * S, 1, "add 4", "add 5", "remove 2", "remove 3", transition="explicit"),
-            *(_cut(5_002_100 * US, 1, other) for other in (2, 3)),
+            *(cut(5_002_100 * US, 1, other) for other in (2, 3)),
         ),
         operations=None,
         until_ns=9 * S,
@@ -311,10 +269,10 @@ SCENARIOS: dict[str, Scenario] = {
         idea="two members are added, one right after the other; the two old ones do not hear that this is committed",
         profile=dataclasses.replace(_STEADY, spares=2),
         faults=(
-            *_first_leads(3),
+            *first_leads(3),
             Fault.membership(5 * S, 1, "add 4"),
             Fault.membership(5 * S + 1, 1, "add 5"),
-            *(_cut(5_002_100 * US, 1, other) for other in (2, 3)),
+            *(cut(5_002_100 * US, 1, other) for other in (2, 3)),
         ),
         operations=None,
         until_ns=9 * S,
@@ -324,13 +282,13 @@ SCENARIOS: dict[str, Scenario] = {
         idea="the only member whose promises count is removed, loses its disk, and is added again without a memory",
         profile=dataclasses.replace(_STEADY, election_ticks=40),
         faults=(
-            *_first_leads(3),
+            *first_leads(3),
             Fault(kind="clock_failure", at_ns=5 * S, member=2, until_ns=6 * S),
             Fault.membership(5_500 * MS, 1, "remove 3"),
-            _cut(5_530 * MS, 1, 3),
+            cut(5_530 * MS, 1, 3),
             Fault(kind="wipe", at_ns=5_540 * MS, member=3, until_ns=5_550 * MS),
             Fault.membership(5_560 * MS, 1, "add 3"),
-            _cut(5_600 * MS, 1, 2),
+            cut(5_600 * MS, 1, 2),
         ),
         operations=None,
         until_ns=8 * S,
@@ -413,7 +371,7 @@ SCENARIOS: dict[str, Scenario] = {
         idea="two of three members lose their disks at once, while the third, which has the data, cannot be reached",
         profile=_FOUNDED,
         faults=(
-            _cut(5 * S, 1, 0),
+            cut(5 * S, 1, 0),
             *(Fault(kind="wipe", at_ns=5 * S, member=member, until_ns=5_010 * MS) for member in (2, 3)),
         ),
         breaks=(LEADERS, DISAGREE, *UNSAFE_LEASE),
@@ -425,9 +383,9 @@ SCENARIOS: dict[str, Scenario] = {
         idea="the leader's lease rests on one follower, which loses its disk and is asked for its vote",
         profile=_FOUNDED,
         faults=(
-            _cut(4 * S, 1, 2),
+            cut(4 * S, 1, 2),
             Fault(kind="wipe", at_ns=7 * S, member=3, until_ns=7_010 * MS),
-            _cut(7 * S, 1, 3),
+            cut(7 * S, 1, 3),
         ),
         breaks=(LACKS, *UNSAFE_LEASE),
         operations=None,
@@ -439,9 +397,9 @@ SCENARIOS: dict[str, Scenario] = {
         profile=dataclasses.replace(_FOUNDED, readers=1, clients=8, read_percent=70),
         faults=(
             Fault(kind="copy", at_ns=4 * S, member=2),
-            _cut(4 * S, 1, 3),
+            cut(4 * S, 1, 3),
             Fault(kind="put_back", at_ns=5 * S, member=2, until_ns=5_010 * MS),
-            _cut(5_500 * MS, 1, 2),
+            cut(5_500 * MS, 1, 2),
         ),
         breaks=(LACKS, *UNSAFE_LEASE),
         operations=None,
@@ -535,6 +493,7 @@ SCENARIOS |= {
         operations=6_000,
     ),
 }
+SCENARIOS |= GRANT_SCENARIOS
 
 # H09, which no guard covers: a hypervisor stops the leader's clock while its process runs on, cut off from the others.
 # The checker has to report the stale read; that shows that the checker works.

@@ -57,6 +57,18 @@ GUARDS: dict[str, int] = {
     "H33": 33,
     "H34": 34,
     "H35": 35,
+    # guards of grants
+    "H36": 36,
+    "H37": 37,
+    "H38": 38,
+    "H39": 39,
+    "H40": 48,
+    "H41": 49,
+    "H42": 50,
+    "H43": 52,
+    "H44": 53,
+    "H45": 55,
+    "H46": 56,
     # guards of leader-side evaluation
     "S01": 41,
     "S04": 44,

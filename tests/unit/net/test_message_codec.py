@@ -23,7 +23,17 @@ SCALARS = (
         U64,
     )
     | dict.fromkeys(
-        ["stamp_ns", "promise_ns", "promised_ns", "peer_clock_ns", "remaining_ns", "time_ns", "wall_ns", "fresh_ns"],
+        [
+            "stamp_ns",
+            "promise_ns",
+            "promised_ns",
+            "peer_clock_ns",
+            "remaining_ns",
+            "time_ns",
+            "wall_ns",
+            "fresh_ns",
+            "grant_ns",
+        ],
         I64,
     )
     | {"reject": st.booleans(), "to_voter": st.booleans(), "refusal": st.sampled_from(sorted(REFUSALS))}
@@ -146,7 +156,7 @@ SNAPSHOT = Message("MsgSnap", from_=1, to=2, snapshot=Snapshot(5, 1, Configurati
     "data",
     [
         changed(HEARTBEAT, 0, b"\x00"),  # types that do not exist
-        changed(HEARTBEAT, 0, b"\x0d"),
+        changed(HEARTBEAT, 0, b"\x0f"),
         changed(HEARTBEAT, 1, b"\x02"),  # neither true nor false
         changed(HEARTBEAT, 2, b"\x01"),  # a snapshot that only MsgSnap may have
         changed(SNAPSHOT, 2, b"\x00"),  # and must have
@@ -179,7 +189,7 @@ NEWER = Message("MsgApp", from_=2, to=1, term=3, time_ns=1234, wall_ns=5678, ent
         (struct.pack("<I", 0), 0, 0),
         (struct.pack("<Iq", 8, 1234), 1234, 0),
         (struct.pack("<I2q", 16, 1234, 5678), 1234, 5678),
-        (struct.pack("<I7q", 56, 1234, 5678, 0, 0, 0, 9, 10), 1234, 5678),
+        (struct.pack("<I8q", 64, 1234, 5678, 0, 0, 0, 0, 9, 10), 1234, 5678),
     ],
     ids=["none", "fewer", "without freshness", "more"],
 )
@@ -221,6 +231,7 @@ def test_the_layout_is_what_the_documentation_says() -> None:
         instance=13,
         fresh_ns=14,
         fresh_index=15,
+        grant_ns=16,
         entries=[Entry(5, 6, b"xyz", 2)],
     )
     assert encode_message(message) == (
@@ -229,7 +240,7 @@ def test_the_layout_is_what_the_documentation_says() -> None:
         + struct.pack("<10Q", 1, 2, 3, 0, 0, 4, 0, 0, 0, 0)
         + struct.pack("<4Q", 7, 0, 0, 8)
         + struct.pack("<5q", -1, 0, 0, 0, 0)
-        + struct.pack("<I5q", 40, 11, 12, 13, 14, 15)
+        + struct.pack("<I6q", 48, 11, 12, 13, 14, 15, 16)
         + struct.pack("<QQII", 5, 6, 3, 2)
         + b"xyz"
     )

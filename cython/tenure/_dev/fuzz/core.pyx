@@ -20,6 +20,7 @@ from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport Cursor, left, take8, take16
 from tenure._net.handshake cimport PROTOCOL_VERSION_MAX
 from tenure._net.message_codec cimport CODEC_OK, message_bytes, message_decode, message_encode
+from tenure._raft.holding cimport raft_add_grant_word, raft_want_grants
 from tenure._raft.membership_status cimport founders_digest
 from tenure._raft.raft cimport (
     raft_appended, raft_applied, raft_apply_conf_change, raft_campaign, raft_compact, raft_default_config,
@@ -35,7 +36,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SELF = 1
-    MESSAGE_TYPES = 12
+    MESSAGE_TYPES = 12      # and two of grants, which `fill_message` makes of the last two
     MAX_STEPS = 400
     TICK_NS = 10000000
     NONCE = 77
@@ -43,6 +44,7 @@ cdef enum:
 cdef struct Member:
     Raft* raft
     LeaseWord* lease
+    LeaseWord* grant
     int64_t now_ns
     uint64_t written            # the last index that a Ready gave to storage
     uint64_t handed             # the last index that a Ready gave to the state machine
@@ -132,6 +134,8 @@ cdef bint fill_message(const Member* m, Message* message, Cursor* cursor) noexce
     cdef uint64_t last = raft_last_index(r)
     memset(message, 0, sizeof(Message))
     message.type = 1 + kind % MESSAGE_TYPES
+    if message.type > MESSAGE_TYPES - 2 and odd & 32768:
+        message.type += 2
     message.from_ = 2 + (kind >> 4) % 4
     message.to = SELF
     message.term = around(r.term, take8(cursor)) if odd & 1 else r.term
@@ -149,6 +153,8 @@ cdef bint fill_message(const Member* m, Message* message, Cursor* cursor) noexce
     message.promised_ns = instant(0, take8(cursor)) if odd & 4096 else r.config.promise_ns
     message.peer_clock_ns = instant(m.now_ns, take8(cursor)) if odd & 8192 else m.now_ns
     message.remaining_ns = instant(0, take8(cursor)) if odd & 16384 else 0
+    message.grant_ns = message.promise_ns
+    message.instance = NONCE + (odd >> 8 & 1)
     if r.config.found_by_all:
         fill_origin(r, message, take8(cursor))
     if message.type == MSG_SNAP:
@@ -246,6 +252,7 @@ cdef void ask(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
             blob_release(payload)
     elif what == 1:
         m.read_id += 1
+        raft_want_grants(r, 20 * TICK_NS, m.now_ns)
         raft_read_index(r, m.read_id, m.now_ns)
     elif what == 2:
         raft_campaign(r, m.now_ns)
@@ -313,6 +320,7 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     config.max_pending_reads = 4
     config.max_uncommitted_bytes = 200
     config.promise_ns = 0 if shape & 1 else 5 * TICK_NS
+    config.grant_ns = 3 * TICK_NS
     config.pre_vote = shape & 2
     config.check_quorum = shape & 4 or config.promise_ns != 0
     config.async_storage = shape & 8
@@ -337,6 +345,9 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     m.lease = lease_new()
     if m.lease != NULL:
         m.raft = raft_new(&config, &hard, &configuration, NULL, &log, 0, m.lease, m.now_ns)
+    m.grant = lease_new()
+    if m.raft != NULL:
+        raft_add_grant_word(m.raft, m.grant)
     entries_release(&log)
     return m.raft != NULL
 
@@ -387,4 +398,5 @@ cdef const char* fuzz_core(const char* data, size_t size, uint64_t* accepted) no
         violation = run(&m, &cursor, accepted)
     raft_free(m.raft)
     lease_release(m.lease)
+    lease_release(m.grant)
     return violation

@@ -226,7 +226,10 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
         if hint != NULL:
             hint.present = event.b != absent()
             hint.value = event.b
-    if event.status != STATUS_OK or (at < w.profile.readers and row.via == VIA_READ_INDEX):
+    if at < w.profile.readers and w.profile.grants_wanted_ns:   # such readers are spread over all members
+        if event.status != STATUS_OK:
+            client.target = <int32_t>random_below(&client.rng, w.count)
+    elif event.status != STATUS_OK or (at < w.profile.readers and row.via == VIA_READ_INDEX):
         if event.incarnation != 0:
             client.target = <int32_t>event.incarnation - 1      # follow the leader hint
         elif event.status != STATUS_OK:

@@ -39,6 +39,7 @@ from tenure._dev.proof.observers cimport observers_step
 from tenure._dev.proof.operations cimport operation_answer
 from tenure._dev.proof.raft.changer cimport is_tracked
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
+from tenure._dev.proof.raft.holding cimport raft_add_grant_word
 from tenure._dev.proof.raft.raft cimport (
     raft_applied,
     raft_appended,
@@ -48,6 +49,7 @@ from tenure._dev.proof.raft.raft cimport (
     raft_forget_leader,
     raft_free,
     raft_has_ready,
+    raft_last_index,
     raft_new,
     raft_ready,
     raft_step,
@@ -157,6 +159,9 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     config.seed = random_next(&m.rng)
     config.found_by_all = w.profile.founding != 0
     config.guards_off = w.guards_off
+    if w.profile.grants_wanted_ns:
+        config.grant_ns = 3 * w.profile.heartbeat_ticks * w.profile.tick_ns
+        config.nonce = random_next(&m.rng)
     monitor_restart(w, m)
     m.incarnation += 1
     m.applied = 0
@@ -187,6 +192,10 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
         m.lease = NULL
         violate(w, VIOLATION_LOG_ORDER, m, 0, m.hard.term, m.durable.size)
         return False
+    m.grant = lease_new()
+    if m.grant == NULL:
+        w.no_memory = True
+    raft_add_grant_word(m.raft, m.grant)
     recall_time(m)
     m.alive = True
     m.paused = False
@@ -211,7 +220,8 @@ cdef void host_stop(World* w, Member* m) noexcept nogil:
     raft_free(m.raft)
     m.raft = NULL
     lease_release(m.lease)
-    m.lease = NULL
+    lease_release(m.grant)
+    m.lease = m.grant = NULL
     disk_forget_writes(m)
     entries_release(&m.apply_queue)
     for i in range(m.deferred.size):
@@ -394,6 +404,7 @@ cdef bint take_ready(World* w, Member* m) noexcept nogil:
     if raft_ready(m.raft, &ready) != OK:
         ready_release(&ready)
         return False
+    m.received = raft_last_index(m.raft)
     for i in range(ready.messages.size):
         if ready.messages.data[i].type == MSG_SNAP:
             snapshots_sent(w, m, &ready.messages.data[i])

@@ -5,6 +5,7 @@ Leases (checked at every true instant):
     2. never an entry of a higher term known to be committed by any member while a lower term's lease is valid;
     3. a valid lease's holder has applied whatever any state machine has applied (hence: acknowledged or shown).
 What a reader does with them: a read is served from a lease only where 3 holds.
+Grants: the holder of a valid grant has received whatever any state machine has applied, and its readers know that.
 Raft: one leader a term; every member commits and applies the same entries in the same order; a new leader has every entry
 known to be committed; a leader commits only what a majority has on disk; a member's promise never shrinks.
 A ReadIndex read is answered with an index that covers what any member had applied when it was asked for.
@@ -27,6 +28,8 @@ from tenure._dev.proof.world cimport (
     COUNT_CHANGES,
     COUNT_COMMITTED,
     COUNT_ELECTIONS,
+    COUNT_GRANT_PAUSES,
+    COUNT_GRANT_SPANS,
     COUNT_LATE_TIMEOUT_NOW,
     COUNT_LEASE_SPANS,
     COUNT_RATE_ALARMS,
@@ -43,6 +46,8 @@ from tenure._dev.proof.world cimport (
     VIOLATION_CORE_FAILED,
     VIOLATION_ELECTION_SAFETY,
     VIOLATION_FRESHNESS,
+    VIOLATION_GRANT_BEHIND,
+    VIOLATION_GRANT_STALLS,
     VIOLATION_HOLDER_BEHIND,
     VIOLATION_LEADER_COMPLETENESS,
     VIOLATION_LOG_ORDER,
@@ -59,6 +64,9 @@ from tenure._dev.proof.world cimport (
     count,
     world_trace,
 )
+
+cdef enum:
+    SETTLED_NS = 60000000000
 
 
 cdef void violate(World* w, int kind, const Member* m, uint64_t other, uint64_t a, uint64_t b) noexcept nogil:
@@ -244,6 +252,8 @@ cdef void monitor_member(World* w, Member* m) noexcept nogil:
         end_transfer(w, m, False)
     w.counters[<int>COUNT_RATE_ALARMS] += <int64_t>(r.rate_alarms - m.seen_rate_alarms)
     m.seen_rate_alarms = r.rate_alarms
+    w.counters[<int>COUNT_GRANT_PAUSES] += <int64_t>(r.grant_pauses - m.seen_grant_pauses)
+    m.seen_grant_pauses = r.grant_pauses
     m.seen_promise_ns = r.promise_until_ns
     m.seen_role = r.role
     m.seen_term = r.term
@@ -255,8 +265,8 @@ cdef void monitor_restart(World* w, Member* m) noexcept nogil:
     m.seen_term = 0
     m.seen_leader_term = 0
     m.seen_promise_ns = 0
-    m.seen_rate_alarms = 0
-    m.seen_valid = False
+    m.seen_rate_alarms = m.seen_grant_pauses = 0
+    m.seen_valid = m.seen_granted = False
     m.missing_index = 0
     end_transfer(w, m, False)
 
@@ -303,6 +313,38 @@ cdef void monitor_freshness(World* w, Member* m) noexcept nogil:
         m.missing_ns = clock_now(w, m)
 
 
+cdef void monitor_grant(World* w, Member* m) noexcept nogil:
+    cdef bint valid = lease_valid(m.grant, clock_now(w, m))
+    cdef const Entry* entry = entry_at(m.raft, w.max_applied)
+    if valid and not m.seen_granted:
+        count(w, COUNT_GRANT_SPANS)
+    m.seen_granted = valid
+    if valid and (m.received < w.max_applied or (entry != NULL and entry.term != w.committed.data[w.max_applied - 1].term)):
+        violate(w, VIOLATION_GRANT_BEHIND, m, 0, m.received, w.max_applied)
+
+
+cdef bint awaits_holder(const Raft* r) noexcept nogil:
+    cdef size_t i
+    for i in range(r.given.size if r.role == LEADER else 0):
+        if r.given.data[i].awaited_index != 0:
+            return True
+    return False
+
+
+cdef void monitor_grants(World* w) noexcept nogil:
+    """The share of the time in which commits wait for holders counts once the run is long enough for pauses to grow."""
+    cdef int32_t i
+    w.awaited_ns += w.now_ns - w.monitored_ns if w.awaits_holder else 0
+    w.monitored_ns = w.now_ns
+    w.awaits_holder = False
+    for i in range(w.count):
+        if w.members[i].alive:
+            monitor_grant(w, &w.members[i])
+            w.awaits_holder |= awaits_holder(w.members[i].raft)
+    if w.profile.grant_wait_percent and 100 * w.awaited_ns > w.profile.grant_wait_percent * max(w.now_ns, <int64_t>SETTLED_NS):
+        violate(w, VIOLATION_GRANT_STALLS, NULL, 0, <uint64_t>w.awaited_ns, <uint64_t>w.now_ns)
+
+
 cdef void monitor_leases(World* w) noexcept nogil:
     cdef Member* m
     cdef Member* holder = NULL
@@ -330,3 +372,5 @@ cdef void monitor_leases(World* w) noexcept nogil:
     for i in range(w.count):
         if w.members[i].alive:
             monitor_freshness(w, &w.members[i])
+    if w.profile.grants_wanted_ns:
+        monitor_grants(w)

@@ -1,7 +1,8 @@
 """Clients' operations at a member: proposals, lease reads with their fallback, ReadIndex reads; and coordinators.
 
 Guards of the readers that the proof build can switch off: H02 (a read compares the deadline), H06 (with the clock, not with
-counted ticks), H11 (a check serves one call), H20 (a late extension needs the generation it was computed under).
+counted ticks), H11 (a check serves one call), H20 (a late extension needs the generation it was computed under), H38 (a holder
+of a grant has applied what it has received).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -20,12 +21,15 @@ from tenure._dev.proof.raft.guards cimport (
     GUARD_CLOCK_NOT_TICKS,
     GUARD_DEADLINE,
     GUARD_GENERATION,
+    GUARD_GRANT_APPLIED,
     guard_on,
 )
+from tenure._dev.proof.raft.holding cimport raft_want_grants
 from tenure._dev.proof.raft.raft cimport raft_propose, raft_read_index
 from tenure._dev.proof.raft.types cimport LEADER, OK
 from tenure._dev.proof.world cimport (
     COUNT_FALLBACKS,
+    COUNT_GRANT_READS,
     COUNT_LATE_EXTENSIONS,
     COUNT_LATE_EXTENSIONS_REFUSED,
     COUNT_LATE_LEASE_READS,
@@ -132,15 +136,24 @@ cdef bint holds_lease(World* w, Member* m) noexcept nogil:
     return valid
 
 
+cdef bint holds_grant(World* w, Member* m) noexcept nogil:
+    if not w.profile.grants_wanted_ns or not lease_valid(m.grant, clock_now(w, m)):
+        return False
+    return m.applied >= m.received or not guard_on(w.guards_off, GUARD_GRANT_APPLIED)
+
+
 cdef void lease_read(World* w, Member* m, int64_t operation) noexcept nogil:
     cdef Event* event
     cdef uint64_t* rng = &w.history.data[operation - 1].rng
-    if not holds_lease(w, m):
+    if holds_lease(w, m):
+        count(w, COUNT_LEASE_READS)
+    elif holds_grant(w, m):
+        count(w, COUNT_GRANT_READS)
+    else:
         count(w, COUNT_FALLBACKS)
         w.history.data[operation - 1].via = VIA_READ_INDEX
         read_index(w, m, operation)
         return
-    count(w, COUNT_LEASE_READS)
     monitor_lease_read(w, m)
     world_trace(w, TRACE_LEASE_READ, m, operation, <int64_t>m.applied)
     if random_hit(rng, w.profile.read_stall_ppm):
@@ -161,6 +174,8 @@ cdef void read_index(World* w, Member* m, int64_t operation) noexcept nogil:
     read.read_id = w.next_read_id
     read.operation = operation
     read.least = w.max_applied
+    if w.profile.grants_wanted_ns:
+        raft_want_grants(m.raft, w.profile.grants_wanted_ns, host_reading(w, m))
     world_input(w, INPUT_READ, m, <int64_t>read.read_id, 0)
     if raft_read_index(m.raft, read.read_id, host_reading(w, m)) != OK:
         operation_answer(w, m, operation, STATUS_FAIL, 0)

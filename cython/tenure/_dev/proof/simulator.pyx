@@ -95,7 +95,7 @@ COUNTERS = (
     "disk_stalls", "apply_stalls", "clock_faults", "transfers", "transfers_done", "transfers_aborted", "step_downs",
     "forgets", "late_extensions", "late_extensions_refused", "committed", "rate_alarms",
     "disk_failures", "disk_step_downs", "clock_jumps", "retries", "duplicates_refused", "snapshots", "snapshots_installed",
-    "late_timeout_now", "changes", "calms", "locks", "watched", "moved",
+    "late_timeout_now", "changes", "calms", "locks", "watched", "moved", "grant_reads", "grant_spans", "grant_pauses",
 )
 VIOLATIONS = {
     1: "two members hold a valid lease",
@@ -119,6 +119,8 @@ VIOLATIONS = {
     19: "money came out of nothing, or went there",
     20: "the group's time jumped or stood still",
     21: "a member's state is older than the member believes",
+    22: "the holder of a grant has not received what was applied elsewhere",
+    23: "commits wait for holders of grants for too much of the time",
 }
 FAULTS = (
     "partition", "pause", "crash", "disk stall", "apply stall", "clock failure", "clock freeze", "clock rate", "transfer",
@@ -127,7 +129,7 @@ FAULTS = (
 )
 MESSAGES = (
     "?", "App", "AppResp", "Heartbeat", "HeartbeatResp", "PreVote", "PreVoteResp", "Vote", "VoteResp", "Snap", "TimeoutNow",
-    "ReadIndex", "ReadIndexResp",
+    "ReadIndex", "ReadIndexResp", "GrantReport", "Grant",
 )
 INPUTS = (
     "start", "step", "tick", "ready", "appended", "applied", "propose", "read", "transfer", "step-down", "forget", "stop",

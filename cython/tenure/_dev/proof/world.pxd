@@ -92,6 +92,8 @@ cdef enum ViolationKind:
     VIOLATION_BANK = 19
     VIOLATION_TIME = 20
     VIOLATION_FRESHNESS = 21
+    VIOLATION_GRANT_BEHIND = 22
+    VIOLATION_GRANT_STALLS = 23
 
 cdef enum CounterKind:
     COUNT_EVENTS = 0
@@ -142,7 +144,10 @@ cdef enum CounterKind:
     COUNT_LOCKS = 45                # taken
     COUNT_WATCHED = 46              # entries that a watcher was told
     COUNT_MOVED = 47                # sums of money, by transactions
-    COUNT_KINDS = 48
+    COUNT_GRANT_READS = 48
+    COUNT_GRANT_SPANS = 49          # a grant word became valid
+    COUNT_GRANT_PAUSES = 50         # a member was refused grants for delaying commits
+    COUNT_KINDS = 51
 
 cdef enum OperationKind:
     # numbered as the checker of linearizability numbers them
@@ -181,6 +186,8 @@ cdef struct ProfileC:
     int64_t pre_vote
     int64_t check_quorum
     int64_t promise_ns
+    int64_t grants_wanted_ns
+    int64_t grant_wait_percent
     int64_t rate_numerator
     int64_t rate_denominator
     int64_t granularity_ns
@@ -395,6 +402,8 @@ cdef struct Member:
     uint64_t incarnation
     Raft* raft
     LeaseWord* lease
+    LeaseWord* grant
+    uint64_t received       # the last index of the log, as readers under a grant see it
     SimClock clock
     uint64_t tick_epoch     # older ticks are void
     int64_t pass_now_ns     # own clock at the last input before a pause
@@ -450,6 +459,8 @@ cdef struct Member:
     uint64_t seen_term
     uint8_t seen_role
     bint seen_valid
+    bint seen_granted
+    uint64_t seen_grant_pauses
     uint64_t missing_index  # applied elsewhere, and not here, when this member's clock showed `missing_ns`
     int64_t missing_ns
     bint transferring
@@ -610,6 +621,9 @@ cdef struct World:
     bint founder_lost_disk  # before anything was founded, which may happen once
     uint64_t max_changed            # index of the last membership change that any member applied
     uint64_t max_committed_term
+    int64_t monitored_ns            # true time of the last look at the grants
+    bint awaits_holder              # a commit waited for a holder then
+    int64_t awaited_ns              # for how long commits have waited for holders in all
     Vec[Violation] violations
     bint stopped
     bint no_memory

@@ -20,3 +20,4 @@ cdef class Ready:
 cdef class RawNode:
     cdef Raft* raft                 # owned, from __cinit__ to __dealloc__
     cdef Lease lease_object         # the lease handed in, or None
+    cdef readonly Lease grant

@@ -29,6 +29,7 @@ from tenure._dev.raft.describe import MESSAGE_TYPE_NAMES, PROGRESS_STATE_NAMES, 
 from tenure._raft.group_time cimport (
     raft_begin_time, raft_median_wall_ns, raft_restore_time, raft_tell_wall, raft_time_ns,
 )
+from tenure._raft.holding cimport raft_add_grant_word, raft_want_grants
 from tenure._raft.lease_rule cimport lease_add_dependent, lease_drop_dependent
 from tenure._raft.membership_status cimport (
     fill_ids, raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal, raft_acknowledged_by,
@@ -194,7 +195,7 @@ cdef class Message:
                  uint64_t release_term=0, uint64_t nonce=0, uint64_t founders=0, uint64_t word_term=0, uint64_t word_index=0,
                  str refusal="", bint to_voter=False, int64_t stamp_ns=0, int64_t promise_ns=0, int64_t promised_ns=0,
                  int64_t peer_clock_ns=0, int64_t remaining_ns=0, int64_t time_ns=0, int64_t wall_ns=0, uint64_t instance=0,
-                 int64_t fresh_ns=0, uint64_t fresh_index=0, entries=(), snapshot=None):
+                 int64_t fresh_ns=0, uint64_t fresh_index=0, int64_t grant_ns=0, entries=(), snapshot=None):
         if self.c.type:
             raise TypeError("a message is immutable")
         self.c.type = MESSAGE_TYPES[type]
@@ -225,6 +226,7 @@ cdef class Message:
         self.c.instance = instance
         self.c.fresh_ns = fresh_ns
         self.c.fresh_index = fresh_index
+        self.c.grant_ns = grant_ns
         push_entries(&self.c.entries, entries)
         if snapshot is not None:
             self.c.snapshot = new_snapshot(snapshot)
@@ -305,6 +307,8 @@ cdef class Message:
     def fresh_ns(self) -> int: return self.c.fresh_ns
     @property
     def fresh_index(self) -> int: return self.c.fresh_index
+    @property
+    def grant_ns(self) -> int: return self.c.grant_ns
     @property
     def entries(self) -> tuple: return entries_of(&self.c.entries)
     @property
@@ -426,6 +430,8 @@ cdef class RawNode:
             message_release(&holder)
         if self.raft == NULL:
             raise ValueError("the member cannot start: the recovered state contradicts itself, or no memory")
+        self.grant = Lease()
+        raft_add_grant_word(self.raft, self.grant.word)
 
     def __dealloc__(self):
         if self.raft != NULL:
@@ -438,6 +444,9 @@ cdef class RawNode:
 
     def tick(self, int64_t now_ns) -> None:
         check(self.raft, raft_tick(self.raft, now_ns))
+
+    def want_grants(self, int64_t for_ns, int64_t now_ns) -> None:
+        raft_want_grants(self.raft, for_ns, now_ns)
 
     def rest_ticks(self) -> int:
         """How many of the next ticks do nothing but count, the one that acts included."""
@@ -722,6 +731,8 @@ cdef int set_config(RaftConfig* c, dict config) except -1:
             c.commit_in_votes = value
         elif name == "found_by_all":
             c.found_by_all = value
+        elif name == "grant_ns":
+            c.grant_ns = value
         elif name == "nonce":
             c.nonce = value
         elif name == "disable_change_validation":

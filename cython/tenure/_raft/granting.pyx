@@ -1,0 +1,227 @@
+"""The leader gives grants, under which other members answer linearizable reads from their own memory.
+
+    holder     report: its clock reading c, and its last entry  ---->   leader   reads its clock, and is bound for G from then
+    holder     reads until c + G (1 - r) / (1 + r) - g          <----   leader   grant: c and G
+
+While a grant stands, the leader commits no entry that its holder has not reported. So the holder has received whatever any
+member can apply, store as committed, or name in a quorum read. A grant ends within the lease, and its giver neither votes nor
+releases promises until then. So no other leader can commit anything meanwhile.
+
+A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
+"""
+
+from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memset
+
+from tenure._core.lease cimport lease_expiry_ns
+from tenure._raft.guards cimport (
+    GUARD_GRANT_CHANGE,
+    GUARD_GRANT_IN_LEASE,
+    GUARD_GRANT_PAUSE,
+    GUARD_GRANT_RECEIVED,
+    GUARD_GRANT_SYNC,
+    guard_on,
+)
+from tenure._raft.lease_rule cimport fail
+from tenure._raft.log cimport log_last_index
+from tenure._raft.outbox cimport outbox
+from tenure._raft.progress cimport progress_matched, progress_of
+from tenure._raft.promise cimport promise_covers
+from tenure._raft.state cimport REPLICATE, Given, Progress, Raft, grant_stands
+from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
+
+cdef enum:
+    BEATS = 3                   # in a grant
+    LATE_PART = 10              # a holder may delay commits by this part of a heartbeat, on average
+    LATE_SAMPLES = 16           # in that average. One of them counts for at most four times the limit
+    TIMELY_SAMPLES = 256        # ... while it falls: many quick commits fit between two stalls that take most of the time
+    FIRST_PAUSE_BEATS = 10      # without a grant, for a member that has delayed commits
+    LONGEST_PAUSE_BEATS = 640
+
+
+cdef inline int64_t beat_ns(const Raft* r) noexcept nogil:
+    return r.config.grant_ns // BEATS
+
+
+cdef Given* given_to(Raft* r, uint64_t id) noexcept nogil:
+    cdef size_t i
+    for i in range(r.given.size):
+        if r.given.data[i].id == id:
+            return &r.given.data[i]
+    return NULL
+
+
+cdef inline bint is_changing(const Raft* r) noexcept nogil:
+    return r.pending_change_index > r.log.applied and guard_on(r.config.guards_off, GUARD_GRANT_CHANGE)
+
+
+cdef inline bint all_must_end(const Raft* r) noexcept nogil:
+    """Rule 16: a grant rests on promises that are about to be released, or on voters that are about to change."""
+    return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
+
+
+# ---------------------------------------------------------------------------------------------------------------- commits
+
+cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil:
+    cdef uint64_t allowed = stored
+    cdef Given* g
+    cdef size_t i
+    for i in range(r.given.size):
+        g = &r.given.data[i]
+        if not grant_stands(r, g):
+            continue
+        if is_changing(r):
+            allowed = min(allowed, r.pending_change_index - 1)
+        allowed = min(allowed, g.received)
+        if g.received < stored and stored > r.log.committed and g.awaited_index == 0:
+            g.awaited_index, g.awaited_ns = stored, r.now_ns
+    return allowed
+
+
+cdef bint grants_are_awaited(const Raft* r) noexcept nogil:
+    cdef size_t i
+    for i in range(r.given.size):
+        if r.given.data[i].until_ns != 0 and (r.given.data[i].awaited_index != 0 or all_must_end(r)):
+            return True
+    return False
+
+
+# ----------------------------------------------------------------------------------------------------------------- ending
+
+cdef void send_grant(Raft* r, const Given* g, int64_t clock_ns, int64_t length_ns) noexcept nogil:
+    cdef Message* m = outbox(r, MSG_GRANT, g.id)
+    if m != NULL:
+        m.instance, m.peer_clock_ns, m.grant_ns = g.instance, clock_ns, length_ns
+
+
+cdef void end(Given* g) noexcept nogil:
+    g.until_ns = g.clock_ns = 0
+    g.awaited_index = 0
+    g.recalled = False
+
+
+cdef void pause(Raft* r, Given* g) noexcept nogil:
+    """Rule 17: this member has delayed commits. It waits for its next grant, twice as long each time."""
+    cdef int64_t longest_ns = LONGEST_PAUSE_BEATS * beat_ns(r)
+    if r.now_ns < g.paused_until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_PAUSE):
+        return
+    if g.pause_ns == 0 or r.now_ns - g.paused_until_ns > longest_ns:
+        g.pause_ns = FIRST_PAUSE_BEATS * beat_ns(r)
+    else:
+        g.pause_ns = min(2 * g.pause_ns, longest_ns)
+    g.paused_until_ns = r.now_ns + g.pause_ns
+    g.late_ns = 0
+    r.grant_pauses += 1
+
+
+cdef void review(Raft* r, Given* g) noexcept nogil:
+    if g.until_ns == 0:
+        return
+    if not grant_stands(r, g):
+        if g.awaited_index != 0:
+            pause(r, g)
+        end(g)
+    elif progress_of(r, g.id) == NULL:      # proof build, H44 off
+        end(g)
+    elif not g.recalled and (all_must_end(r) or r.now_ns < g.paused_until_ns):
+        g.recalled = True       # once is enough: the grant runs out if the message is lost
+        send_grant(r, g, 0, 0)
+
+
+cdef void grants_review(Raft* r) noexcept nogil:
+    cdef size_t i = r.given.size
+    while i > 0:
+        i -= 1
+        review(r, &r.given.data[i])
+        if r.given.data[i].until_ns == 0 and progress_of(r, r.given.data[i].id) == NULL:
+            r.given.remove(i)
+
+
+# ----------------------------------------------------------------------------------------------------------------- giving
+
+cdef void note_received(Raft* r, Given* g, uint64_t index) noexcept nogil:
+    cdef int64_t limit_ns = beat_ns(r) // LATE_PART, late_ns = 0
+    if index <= g.received:
+        return
+    g.received = index
+    if g.awaited_index > index:
+        return
+    if g.awaited_index != 0:
+        late_ns = max(0, min(r.now_ns - g.awaited_ns, 4 * limit_ns))
+        g.awaited_index = 0
+    g.late_ns += (late_ns - g.late_ns) // (<int64_t>LATE_SAMPLES if late_ns > g.late_ns else <int64_t>TIMELY_SAMPLES)
+    if g.late_ns > limit_ns:
+        pause(r, g)
+
+
+cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nogil:
+    """Rule 13: how long a grant this member may get now. Not positive: none."""
+    cdef int64_t left_ns
+    if r.config.grant_ns == 0 or r.lease == NULL or r.now_ns <= 0 or p.rate_refused or all_must_end(r):
+        return 0
+    if g != NULL and r.now_ns < g.paused_until_ns:
+        return 0
+    if g != NULL and g.awaited_index != 0 and r.now_ns - g.awaited_ns > 2 * beat_ns(r):
+        return 0
+    if not promise_covers(r, r.config.grant_ns):
+        return 0
+    left_ns = lease_expiry_ns(r.lease) - r.now_ns
+    if not guard_on(r.config.guards_off, GUARD_GRANT_IN_LEASE) and r.log.applied >= r.own_term_index:
+        left_ns = r.config.grant_ns
+    return min(r.config.grant_ns, left_ns)
+
+
+cdef Given* begin(Raft* r, Given* g, const Message* m) noexcept nogil:
+    """Commits wait for this process from now on, for a heartbeat unless it gets a grant. Null without memory."""
+    cdef Given new
+    if g == NULL:
+        memset(&new, 0, sizeof(new))
+        new.id = m.from_
+        if not r.given.push(new):
+            fail(r, ERR_MEMORY)
+            return NULL
+        g = &r.given.data[r.given.size - 1]
+    g.instance, g.received, g.until_ns = m.instance, m.index, r.now_ns + beat_ns(r)
+    return g
+
+
+cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept nogil:
+    cdef bint stands = g != NULL and g.until_ns != 0
+    cdef int64_t length_ns
+    if stands:
+        note_received(r, g, m.index)
+        review(r, g)
+    length_ns = length_now(r, p, g)
+    if length_ns <= 0 or m.peer_clock_ns <= 0:
+        return
+    if not stands:
+        if p.state != REPLICATE or p.next <= r.log.committed:   # it would need more than one round trip to catch up
+            return
+        g = begin(r, g, m)
+    if g == NULL or (g.received < r.log.committed and guard_on(r.config.guards_off, GUARD_GRANT_RECEIVED)):
+        return
+    if g.clock_ns != 0 and not g.recalled and r.now_ns - g.given_ns < beat_ns(r) // 2:
+        return
+    g.until_ns = max(g.until_ns, r.now_ns + length_ns)
+    g.clock_ns = max(g.clock_ns, m.peer_clock_ns)
+    g.given_ns = r.now_ns
+    g.recalled = False
+    send_grant(r, g, m.peer_clock_ns, length_ns)
+
+
+cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
+    cdef Progress* p = progress_of(r, m.from_)
+    cdef Given* g = given_to(r, m.from_)
+    if p == NULL or p.id == r.config.id or m.instance == 0 or m.index > log_last_index(&r.log):
+        return
+    if g != NULL:
+        review(r, g)
+        # A report comes before the sync, so it speaks only for its own process. A former one's grant runs out.
+        if g.until_ns != 0 and g.instance != m.instance:
+            return
+    if not guard_on(r.config.guards_off, GUARD_GRANT_SYNC):
+        progress_matched(p, m.index)
+    if not m.reject:
+        on_request(r, p, g, m)
+    elif g != NULL and m.peer_clock_ns >= g.clock_ns:
+        end(g)

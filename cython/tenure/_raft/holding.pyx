@@ -1,0 +1,129 @@
+"""A follower asks for grants, and holds them. `granting.pyx` shows the exchange.
+
+A report asks for a grant and says what the log has. It leaves before the sync, so that writes do not wait for this disk.
+A member reports only to a leader that offers grants, since older builds do not know that message.
+
+    cleared_ns < the reading that a grant answers <= asked_ns
+
+So a grant that arrives after the word was cleared, or that was meant for an earlier process, extends nothing.
+"""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._core.lease cimport LeaseWord, lease_extend, lease_generation
+from tenure._raft.guards cimport GUARD_GRANT_CLEARED, GUARD_GRANT_READING, guard_on
+from tenure._raft.lease_rule cimport grant_clear
+from tenure._raft.log cimport log_last_index, log_last_term
+from tenure._raft.outbox cimport outbox
+from tenure._raft.state cimport Holding, Raft
+from tenure._raft.types cimport FOLLOWER, MAX_PROMISE_NS, MSG_GRANT_REPORT, NO_MEMBER, OK, Message
+
+cdef enum:
+    REPORTS = 6     # in the length of a grant, at most, while the log does not grow
+
+
+cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil:
+    r.holding.words[r.holding.words[0] != NULL] = word
+
+
+cdef bint may_hold(const Raft* r) noexcept nogil:
+    """An entry of the present term shows that the whole log is this leader's."""
+    return (
+        0 < r.now_ns < r.holding.wanted_until_ns
+        and r.holding.offered_ns > 0
+        and r.holding.words[0] != NULL
+        and r.config.nonce != 0
+        and r.role == FOLLOWER
+        and r.lead != NO_MEMBER
+        and log_last_term(&r.log) == r.term
+        and r.log.pending_snapshot == NULL
+        and r.log.installing == 0
+        and not r.lease_suspended
+    )
+
+
+cdef void give_back(Raft* r) noexcept nogil:
+    """Rule 16: first the word is cleared, and then the leader is told."""
+    cdef Message* m
+    grant_clear(r)
+    r.holding.is_asking = False
+    if r.role == FOLLOWER and r.lead != NO_MEMBER and r.holding.offered_ns > 0:
+        m = outbox(r, MSG_GRANT_REPORT, r.lead)
+        if m != NULL:
+            m.reject, m.instance, m.peer_clock_ns = True, r.config.nonce, r.holding.cleared_ns
+
+
+cdef Message* unsent_report(Raft* r) noexcept nogil:
+    """One report serves all appends of a pass."""
+    if r.messages.size == 0:
+        return NULL
+    cdef Message* last = &r.messages.data[r.messages.size - 1]
+    return last if last.type == MSG_GRANT_REPORT and not last.reject and last.term == r.term else <Message*>NULL
+
+
+cdef void report(Raft* r) noexcept nogil:
+    cdef Holding* h = &r.holding
+    cdef uint64_t last = log_last_index(&r.log)
+    cdef Message* m
+    if not may_hold(r):
+        if h.is_asking:
+            give_back(r)
+        return
+    if h.is_asking and last == h.reported and r.now_ns - h.asked_ns < h.offered_ns // REPORTS:
+        return
+    m = unsent_report(r)
+    if m == NULL:
+        m = outbox(r, MSG_GRANT_REPORT, r.lead)
+    if m != NULL:
+        m.instance, m.peer_clock_ns, m.index = r.config.nonce, r.now_ns, last
+        h.is_asking, h.asked_ns, h.reported = True, max(h.asked_ns, r.now_ns), last
+
+
+cdef void raft_want_grants(Raft* r, int64_t for_ns, int64_t now_ns) noexcept nogil:
+    if r.failed != OK or (now_ns <= 0 and for_ns != 0):
+        return
+    r.now_ns = now_ns
+    r.holding.wanted_until_ns = now_ns + for_ns
+    if for_ns == 0 or not r.holding.is_asking:
+        report(r)
+
+
+cdef void holding_on_leader_message(Raft* r, const Message* m) noexcept nogil:
+    r.holding.offered_ns = m.grant_ns
+    if r.holding.wanted_until_ns != 0 or r.holding.is_asking:
+        report(r)
+
+
+cdef bint answers_this_process(const Raft* r, const Message* m) noexcept nogil:
+    if not guard_on(r.config.guards_off, GUARD_GRANT_READING):
+        return True
+    return m.instance == r.config.nonce and m.peer_clock_ns <= r.holding.asked_ns
+
+
+cdef void holding_on_grant(Raft* r, const Message* m) noexcept nogil:
+    cdef const Holding* h = &r.holding
+    cdef int64_t until_ns
+    cdef int i
+    if m.from_ != r.lead or not answers_this_process(r, m) or not 0 <= m.grant_ns <= MAX_PROMISE_NS:
+        return
+    if m.grant_ns == 0 or not (h.is_asking and may_hold(r)):
+        give_back(r)
+        return
+    if m.peer_clock_ns <= h.cleared_ns and guard_on(r.config.guards_off, GUARD_GRANT_CLEARED):
+        return
+    until_ns = (
+        m.peer_clock_ns
+        + m.grant_ns * (r.config.rate_denominator - r.config.rate_numerator)
+        // (r.config.rate_denominator + r.config.rate_numerator)
+        - r.config.granularity_ns
+    )
+    for i in range(2):
+        if h.words[i] != NULL:
+            lease_extend(h.words[i], until_ns, lease_generation(h.words[i]))
+
+
+cdef void holding_end(Raft* r) noexcept nogil:
+    if r.holding.is_asking:
+        grant_clear(r)
+    r.holding.is_asking = False
+    r.holding.offered_ns = 0

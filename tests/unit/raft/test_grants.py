@@ -1,0 +1,312 @@
+"""Rules 13 to 17: a follower reads under a grant, and the leader commits nothing that it lacks."""
+
+from __future__ import annotations
+
+import pytest
+
+from tenure._core.lease import Lease
+from tenure._dev.raft.changes import Change
+from tenure._dev.raft.node import HardState, Message
+from tenure.errors import ProposalRefused
+
+from .members import MS, NOW, VOTERS, flush, member
+
+SECOND = 1000 * MS
+TICK = 10 * MS
+GRANT = 300 * MS
+HELD = GRANT * 7 // 9
+GROUP = 99
+
+
+class Group:
+    """Three members with one clock, perfect disks and instant messages. Member 1 leads."""
+
+    def __init__(self, **options):
+        self.now = NOW
+        self.options = options
+        self.nodes = {id: self.started(id) for id in VOTERS}
+        self.cut = set()  # members that neither send nor receive
+        self.sent = []
+        self.leader = self.nodes[1]
+        self.leader.campaign(self.now)
+        self.run(200 * MS)
+        assert self.leader.lease.valid_at(self.now)
+
+    def started(self, id, nonce=None, hard_state=None, **more):
+        options = {"election_ticks": 100, "heartbeat_ticks": 10, "promise_ns": 990 * MS, "grant_ns": GRANT}
+        return member(
+            id,
+            lease=Lease(),
+            now_ns=self.now,
+            found_by_all=True,
+            nonce=nonce or 70 + id,
+            hard_state=hard_state or HardState(term=1, group_nonce=GROUP),
+            **options | self.options | more,
+        )
+
+    def settle(self):
+        while messages := [one for node in self.nodes.values() for one in flush(node, self.now)]:
+            self.sent += messages
+            for one in messages:
+                if not self.cut & {one.from_, one.to}:
+                    self.nodes[one.to].step(one, self.now)
+
+    def run(self, duration):
+        self.settle()
+        for _ in range(duration // TICK):
+            self.now += TICK
+            for node in self.nodes.values():
+                node.tick(self.now)
+            self.settle()
+
+    def grant_to(self, id, for_ns=3600 * SECOND):
+        self.nodes[id].want_grants(for_ns, self.now)
+        self.until(lambda: self.holds(id))
+
+    def holds(self, id):
+        return self.nodes[id].grant.valid_at(self.now)
+
+    def write(self):
+        index = self.leader.propose(b"write", self.now)
+        self.settle()
+        return index
+
+    def until(self, condition):
+        """Returns how long that took."""
+        begun = self.now
+        while not condition():
+            assert self.now - begun < 120 * SECOND
+            self.run(TICK)
+        return self.now - begun
+
+    def last(self, type):
+        return next(one for one in reversed(self.sent) if one.type == type)
+
+    def types(self):
+        return {one.type for one in self.sent}
+
+
+@pytest.fixture
+def group():
+    """Member 3 holds a grant."""
+    made = Group()
+    made.grant_to(3)
+    return made
+
+
+# ---- giving
+
+
+def test_a_member_that_is_not_read_from_asks_for_nothing():
+    group = Group()
+    group.write()
+    group.run(SECOND)
+    assert not group.types() & {"MsgGrantReport", "MsgGrant"}
+
+
+def test_no_report_goes_to_a_leader_that_offers_no_grants():
+    group = Group(grant_ns=0)
+    group.nodes[3].want_grants(SECOND, group.now)
+    group.write()
+    group.run(2 * SECOND)
+    assert "MsgGrantReport" not in group.types()
+
+
+def test_a_grant_counts_from_the_holders_reading_and_allows_for_both_clocks(group):
+    grant = group.last("MsgGrant")
+    assert (grant.grant_ns, grant.peer_clock_ns) == (GRANT, group.last("MsgGrantReport").peer_clock_ns)
+    assert 0 < grant.peer_clock_ns + HELD - group.nodes[3].grant.expiry_ns <= 1 << 20  # the word's unit
+
+
+def test_grants_follow_each_other_without_a_gap(group):
+    for _ in range(300):
+        group.write()
+        group.run(TICK)
+        assert group.holds(3)
+    assert not group.holds(2)
+    assert sum(one.type == "MsgGrant" for one in group.sent) < 70
+
+
+def test_h36_no_grant_outlasts_the_lease(group):
+    group.cut = {2, 3}
+    group.run(600 * MS)
+    report = Message("MsgGrantReport", from_=3, to=1, term=2, index=11, instance=73, peer_clock_ns=group.now)
+    group.leader.step(report, group.now)
+    group.settle()
+    assert 0 < group.last("MsgGrant").grant_ns == group.leader.lease.expiry_ns - group.now < GRANT
+
+
+def test_h42_the_bound_is_on_disk_before_the_first_grant():
+    group = Group()
+    group.nodes[3].want_grants(SECOND, group.now)
+    (report,) = flush(group.nodes[3], group.now)
+    group.leader.step(report, group.now)
+    ready = group.leader.ready()
+    assert (ready.messages, ready.hard_state.promise_bound_ns, ready.must_sync) == ([], GRANT, True)
+
+
+def test_h41_commits_wait_while_a_member_catches_up_for_its_first_grant(group):
+    group.cut = {2}
+    first = group.write()
+    report = Message("MsgGrantReport", from_=2, to=1, term=2, index=first - 1, instance=72, peer_clock_ns=group.now)
+    group.leader.step(report, group.now)
+    second = group.write()
+    assert group.leader.commit == first
+    assert not [one for one in group.sent if (one.type, one.to) == ("MsgGrant", 2)]
+    assert group.until(lambda: group.leader.commit == second) == GRANT // 3
+
+
+# ---- commits
+
+
+def test_a_report_leaves_before_the_sync(group):
+    index = group.leader.propose(b"write", group.now)
+    (append,) = (one for one in flush(group.leader, group.now) if one.to == 3)
+    group.nodes[3].step(append, group.now)
+    ready = group.nodes[3].ready()
+    assert [(one.type, one.index) for one in ready.messages] == [("MsgGrantReport", index)]
+    assert [one.type for one in ready.after_append] == ["MsgAppResp"]
+    group.leader.step(ready.messages[0], group.now)
+    assert group.leader.commit < index, "a report is no acknowledgement (H45)"
+
+
+def test_h40_writes_wait_for_a_dead_holder_once_and_quorum_reads_do_not(group):
+    group.cut = {3}
+    index = group.write()
+    group.leader.read_index(7, group.now)
+    for one in flush(group.leader, group.now):
+        if one.to == 2:
+            group.nodes[2].step(one, group.now)
+    for one in flush(group.nodes[2], group.now):
+        group.leader.step(one, group.now)
+    assert [(read.read_id, read.index) for read in group.leader.ready().reads] == [(7, index - 1)]
+    assert group.leader.rest_ticks() == 1
+    assert group.until(lambda: group.leader.commit == index) <= GRANT
+    assert not group.holds(3)
+    assert group.write() == group.leader.commit
+
+
+def test_a_restarted_holder_does_not_speak_for_its_former_process(group):
+    former = group.nodes[3]
+    hard_state = HardState(term=2, vote=1, group_nonce=GROUP)
+    group.nodes[3] = group.started(3, nonce=99, hard_state=hard_state, recovered=former.entries)
+    group.nodes[3].want_grants(SECOND, group.now)
+    index = group.write()
+    group.until(lambda: group.leader.commit == index)
+    assert not former.grant.valid_at(group.now)
+
+
+def test_h46_a_member_that_keeps_failing_waits_longer_each_time(group):
+    pauses = []
+    for _ in range(4):
+        group.cut = {3}
+        index = group.write()
+        group.until(lambda index=index: group.leader.commit == index)
+        group.cut = set()
+        pauses.append(round(group.until(lambda: group.holds(3)) / SECOND))
+    assert pauses == [1, 2, 4, 8]
+
+
+@pytest.mark.parametrize("timely", [0, 5])
+def test_a_holder_that_keeps_delaying_commits_loses_its_grant(group, timely):
+    for _ in range(5):
+        for _ in range(timely):
+            group.write()
+        assert group.holds(3)
+        group.cut, group.sent = {3}, []
+        group.write()
+        (append, *_) = (one for one in group.sent if one.to == 3)
+        group.now += 40 * MS
+        group.cut = set()
+        group.nodes[3].step(append, group.now)
+        group.settle()
+    assert not group.holds(3)
+    group.cut = {3}
+    assert group.write() == group.leader.commit
+
+
+# ---- ending
+
+
+def test_a_holder_that_is_no_longer_read_from_gives_its_grant_back(group):
+    group.nodes[3].want_grants(SECOND, group.now)
+    assert SECOND <= group.until(lambda: not group.holds(3)) <= SECOND + 100 * MS
+    group.cut = {3}
+    assert group.write() == group.leader.commit
+
+
+@pytest.mark.parametrize("asks_again", [False, True])
+def test_h43_a_grant_that_arrives_after_its_end_is_ignored(group, asks_again):
+    late = group.last("MsgGrant")
+    group.nodes[3].want_grants(0, group.now)
+    group.settle()
+    if asks_again:
+        group.nodes[3].want_grants(SECOND, group.now + 1)
+    group.nodes[3].step(late, group.now + 1)
+    assert not group.holds(3)
+
+
+def test_h43_a_late_report_of_an_end_does_not_end_a_later_grant(group):
+    group.nodes[3].want_grants(0, group.now)
+    group.settle()
+    late = group.last("MsgGrantReport")
+    assert late.reject
+    group.run(TICK)
+    group.grant_to(3)
+    group.leader.step(late, group.now)
+    group.cut = {3}
+    assert group.write() > group.leader.commit
+
+
+@pytest.mark.parametrize(("instance", "ahead"), [(99, 0), (73, SECOND)])
+def test_h39_a_grant_answers_a_reading_that_this_process_has_sent(group, instance, ahead):
+    before = group.nodes[3].grant.expiry_ns
+    fields = {"instance": instance, "peer_clock_ns": group.now + ahead, "grant_ns": SECOND}
+    group.nodes[3].step(Message("MsgGrant", from_=1, to=3, term=2, **fields), group.now)
+    assert group.nodes[3].grant.expiry_ns == before
+
+
+@pytest.mark.parametrize("end", ["transfer", "step_down"])
+def test_h37_promises_are_released_as_soon_as_the_grant_is_back(group, end):
+    group.leader.transfer(2, group.now) if end == "transfer" else group.leader.step_down(group.now)
+    group.settle()
+    assert group.nodes[2].role == "StateLeader"
+    order = [one.type for one in group.sent if one.type == "MsgTimeoutNow" or one.reject]
+    assert order == ["MsgGrantReport", "MsgTimeoutNow"]
+
+
+@pytest.mark.parametrize("end", ["transfer", "step_down"])
+def test_h37_or_once_it_has_run_out(group, end):
+    group.cut = {3}
+    group.leader.transfer(2, group.now) if end == "transfer" else group.leader.step_down(group.now)
+    with pytest.raises(ProposalRefused):
+        group.write()
+    assert HELD < group.until(lambda: "MsgTimeoutNow" in group.types()) <= GRANT
+
+
+def test_h42_a_giver_that_no_longer_leads_gives_no_vote_until_its_grant_has_ended(group):
+    group.cut = {2, 3}
+    group.leader.step(Message("MsgAppResp", from_=2, to=1, term=3), group.now)
+    assert group.leader.role == "StateFollower"
+    request = Message("MsgVote", from_=2, to=1, term=4, index=11, log_term=2, nonce=GROUP)
+    group.leader.step(request, group.now + GRANT - 1)
+    assert group.leader.vote == 0
+    group.leader.step(request, group.now + GRANT)
+    assert group.leader.vote == 2
+
+
+def test_h44_a_change_of_membership_waits_for_the_end_of_a_grant(group):
+    group.cut, group.sent = {3}, []
+    group.leader.propose_conf_change([Change("r", 3)], group.now)
+    group.settle()
+    report = Message("MsgGrantReport", from_=3, to=1, term=2, index=12, instance=73, peer_clock_ns=group.now)
+    group.leader.step(report, group.now)
+    assert HELD < group.until(lambda: group.leader.configuration.voters == (1, 2)) <= GRANT
+
+
+def test_a_holder_that_fails_or_follows_another_term_has_no_grant():
+    for end in (lambda node: node.fail(), lambda node: node.step(Message("MsgHeartbeat", from_=2, to=3, term=9), NOW)):
+        group = Group()
+        group.grant_to(3)
+        end(group.nodes[3])
+        assert group.nodes[3].grant.expiry_ns == 0
