@@ -35,6 +35,7 @@ typedef struct tenure_capi {
     // copies a value into the buffer if it fits; returns its size, TENURE_MISSING or TENURE_ASK
     int64_t (*fence_try_get)(tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer,
                              size_t capacity);
+    int64_t (*fence_try_local_read)(tenure_fence* handle);  // as fence_try_lease_read, but a grant will do, too
 } tenure_capi;
 
 // The table, once tenure_import succeeded in this translation unit.
@@ -65,6 +66,9 @@ static inline tenure_fence* tenure_fence_retain(tenure_fence* handle) { return t
 static inline void tenure_fence_release(tenure_fence* handle) { tenure_api->fence_release(handle); }
 static inline int64_t tenure_fence_try_lease_read(tenure_fence* handle) {
     return tenure_api->fence_try_lease_read(handle);
+}
+static inline int64_t tenure_fence_try_local_read(tenure_fence* handle) {
+    return tenure_api->fence_try_local_read(handle);
 }
 static inline int64_t tenure_fence_applied_index(tenure_fence* handle) { return tenure_api->fence_applied_index(handle); }
 static inline int64_t tenure_fence_lease_remaining_ns(tenure_fence* handle) {

@@ -29,6 +29,7 @@ cdef extern from "tenure/capi.hpp":
     tenure_fence* tenure_fence_retain(tenure_fence* handle) noexcept nogil
     void tenure_fence_release(tenure_fence* handle) noexcept nogil
     int64_t tenure_fence_try_lease_read(tenure_fence* handle) noexcept nogil
+    int64_t tenure_fence_try_local_read(tenure_fence* handle) noexcept nogil
     int64_t tenure_fence_applied_index(tenure_fence* handle) noexcept nogil
     int64_t tenure_fence_lease_remaining_ns(tenure_fence* handle) noexcept nogil
     int64_t tenure_fence_try_get(

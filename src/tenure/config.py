@@ -26,6 +26,7 @@ __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_ad
 Duration: TypeAlias = "float | timedelta"  # of a call; a number is in seconds
 
 NS = 1_000_000_000
+GRANTS_WANTED_S = 10  # for which a follower asks for grants, after a read that it could not answer itself
 MAX_PROMISE_NS = 10 * NS  # the longest promise that a member makes, whatever its leader asks for
 MAX_RATE_DENOMINATOR = 1000
 # Upper bounds that keep the compiled host's integers from overflowing.
@@ -121,8 +122,9 @@ class Config:
             speeding them up by at most a tenth, so a smaller bound is safe only if your machines stay within it. In a
             file, write "1/8". Values: a `Fraction` from 0 to below 1, denominator at most 1000.
         reads: "lease" answers reads from the leader's memory while it holds a lease, and asks a quorum otherwise.
-            "read_index" always asks a quorum; choose it if clocks may exceed `clock_rate_bound`. Values: "lease" or
-            "read_index".
+            "everywhere" lets this member answer from its memory as a follower, too; writes then wait for it.
+            "read_index" always asks a quorum; choose it if clocks may exceed `clock_rate_bound`. Values: "lease",
+            "everywhere" or "read_index".
         max_message_bytes: The largest message between members; only a single command may be larger. It is also the
             largest command for a state machine in Python. Values: at least 1.
         max_unit_bytes: The largest value in the key-value store, and the most that one command, script or transaction
@@ -190,7 +192,7 @@ class Config:
     election_timeout_s: float = 1.0
     promise_s: float | None = None
     clock_rate_bound: Fraction = Fraction(1, 8)
-    reads: Literal["lease", "read_index"] = "lease"
+    reads: Literal["lease", "everywhere", "read_index"] = "lease"
     max_message_bytes: int = 1 << 20
     max_unit_bytes: int = 32 << 20
     max_inflight_messages: int = 256
@@ -256,8 +258,8 @@ class Config:
         every: object = self.snapshot_every
         if not isinstance(every, int) or isinstance(every, bool) or not 0 <= every <= MAX_WHOLE:
             raise refuse("snapshot_every", f"{every!r} is not a whole number of commands")
-        if self.reads not in ("lease", "read_index"):
-            raise refuse("reads", f'{self.reads!r} is neither "lease" nor "read_index"')
+        if self.reads not in ("lease", "everywhere", "read_index"):
+            raise refuse("reads", f'{self.reads!r} is not "lease", "everywhere" or "read_index"')
         if self.fsync not in ("always", "never"):
             raise refuse("fsync", f'{self.fsync!r} is neither "always" nor "never"')
         for name in ("insecure", "replace_lost_members", "tells_address"):
@@ -368,6 +370,7 @@ class Config:
             "election_ticks": self.election_ticks,
             "heartbeat_ticks": self.heartbeat_ticks,
             "promise_ns": self.promise_ns,
+            "grants_wanted_ns": GRANTS_WANTED_S * NS if self.reads == "everywhere" else 0,
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,

@@ -78,9 +78,10 @@ class Worker:
 
 def main(directory: str, arguments: str, history: str) -> None:
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-    member_id, addresses = json.loads(arguments)
+    member_id, addresses, reads = json.loads(arguments)
     members = dict(enumerate(addresses, 1))
-    with tenure.open(directory, shared=True, cluster="attached", member_id=member_id, members=members) as store:
+    group = {"cluster": "attached", "member_id": member_id, "members": members}
+    with tenure.open(directory, shared=True, config=tenure.Config(reads=reads), **group) as store:
         worker = Worker(store, history)
         steps = (worker.increment_or_read, worker.read_recent)
         threads = [threading.Thread(target=worker.repeat, args=(step,), daemon=True) for step in steps]

@@ -20,8 +20,8 @@ process id, and whether this build compares a lease's expiry with the clock at a
     {"op": "fault", ...}                                                the disk of this process, see `storage_fault`
 
 A `get` is fenced first and reads the key afterwards, in the same thread. Modes: "lease" (falls back to a quorum),
-"lease_only" (refused without a lease), "read_index" (always a quorum). SIGTERM is a graceful stop, which answers
-blocked requests.
+"lease_only" (refused without a lease or a grant), "read_index" (always a quorum). SIGTERM is a graceful stop, which
+answers blocked requests.
 
 Only the standard library and tenure are imported, so that the same file runs over any build.
 """
@@ -47,6 +47,7 @@ from pathlib import Path
 from typing import Any
 
 import tenure
+from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -188,7 +189,7 @@ class Server:
         index = None
         how = "lease"
         if mode != "read_index":
-            index = self.engine.try_lease_read()
+            index = getattr(self.engine, "try_local_read", self.engine.try_lease_read)()  # older builds lack it
         if index is None:
             if mode == "lease_only":
                 return {"status": "fail", "code": LeaseUnavailable.code, "state": state}
@@ -256,6 +257,7 @@ class Server:
             "first": status.first_index,
             "build": str(Path(tenure.__file__).parent),
             "lease_ns": status.lease_remaining_ns,
+            "grant_ns": getattr(status, "grant_remaining_ns", 0),
             "failure": status.failure,
             "redis": self.engine.redis_address,
             "counters": dict(status.counters),
@@ -385,13 +387,16 @@ def main() -> None:
     began_with = json.loads(arguments.bootstrap)
     bootstrap = {} if began_with is None else {"bootstrap": began_with}  # older builds do not know it
     settings = {field.name for field in dataclasses.fields(Config)}  # older builds have fewer
+    config = {name: value for name, value in json.loads(arguments.config).items() if name in settings}
+    if config.get("reads") == "everywhere" and not hasattr(Fence, "try_local_read"):
+        del config["reads"]
     engine = NativeEngine(
         machine,
         directory=arguments.directory,
         cluster_id=b"faults-test-0001",
         member_id=arguments.id,
         members={int(id): address for id, address in json.loads(arguments.members).items()},
-        config=Config(**{name: value for name, value in json.loads(arguments.config).items() if name in settings}),
+        config=Config(**config),
         redis=arguments.redis,
         io_threads=arguments.io_threads,
         **bootstrap,

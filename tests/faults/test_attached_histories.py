@@ -94,10 +94,10 @@ class Worker(subprocess.Popen):
 
 
 class Machine:
-    def __init__(self, folder: Path, id: int, addresses: list[str], cleanup: contextlib.ExitStack) -> None:
+    def __init__(self, folder: Path, id: int, addresses: list[str], reads: str, cleanup: contextlib.ExitStack) -> None:
         self.id = id
         self.directory = folder / f"member-{id}"
-        self.arguments = json.dumps([id, addresses])
+        self.arguments = json.dumps([id, addresses, reads])
         self.cleanup = cleanup
         self.started: list[Worker] = []
         self.running = [self.start_worker() for _ in range(WORKERS)]
@@ -146,16 +146,20 @@ def stop_and_kill(machines: list[Machine], pid: int, machine: Machine, prepare: 
 
 
 @pytest.fixture
-def machines(tmp_path: Path) -> Iterator[list[Machine]]:
+def machines(tmp_path: Path, reads: str) -> Iterator[list[Machine]]:
     addresses = free_addresses((1, 2, 3))
     with contextlib.ExitStack() as cleanup:
-        yield [Machine(tmp_path, id, list(addresses.values()), cleanup) for id in addresses]
+        yield [Machine(tmp_path, id, list(addresses.values()), reads, cleanup) for id in addresses]
     wait_until("the keepers end", lambda: not keepers(tmp_path), LIMIT_S, 0.1)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("leader", [1, 2], ids=["on the leader", "on a follower"])
+@pytest.mark.parametrize(
+    ("leader", "reads"),
+    [(1, "lease"), (2, "lease"), (2, "everywhere")],
+    ids=["on the leader", "on a follower", "on a holder"],
+)
 def test_reads_keep_their_promises_while_processes_are_stopped_and_killed(machines: list[Machine], leader: int) -> None:
     def choose_leader() -> None:
         def has_moved() -> bool:

@@ -16,9 +16,10 @@ from tests.soak.hosts import campaign as hosts
 
 @pytest.mark.long
 @pytest.mark.timeout(120)
-def test_everything_is_explained(tmp_path: Path, seed: int, long: bool) -> None:
+@pytest.mark.parametrize("reads", ["lease", "everywhere"])
+def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: str) -> None:
     """Fails when a write is lost or applied twice, a refused write happens, or a lock has two holders or stays free."""
-    result = run(tmp_path, operations=100_000, seconds=300.0 if long else 3.0, seed=seed)
+    result = run(tmp_path, operations=100_000, seconds=300.0 if long else 3.0, seed=seed, reads=reads)
     print(result)
     fast_enough(result.operations.total() > 1000, "too few operations were done")
     assert not result.wrong, "\n\n".join(result.wrong)

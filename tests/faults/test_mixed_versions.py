@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.clients import Book, Load
+from tests.faults.clients import Book, Connection, Load
 from tests.faults.cluster import ROOT, Cluster, judge, wait_until
 from tests.faults.conftest import LONG
 from tests.faults.previous import previous_commit, previous_packages
@@ -24,6 +24,7 @@ from tests.faults.probe import LeaseProbe
 from tests.integration.sharing.workers import Worker, keepers, until
 
 SETTINGS: dict[str, Any] = {
+    "reads": "everywhere",  # for the members whose build knows grants
     "election_timeout_s": 0.6,
     "heartbeat_s": 0.06,
     "snapshot_every": 200,
@@ -74,6 +75,20 @@ def exercise(cluster: Cluster, book: Book, load: Load) -> None:
         load.wait_for_writes(50)
         with LeaseProbe(book, cluster.port(id), "k0") as probe:
             wait_until(f"member {id} reads by its lease", lambda p=probe: sum(r.served for r in p.reads) > 20, 10.0)
+        check_grants(cluster, book, id)
+
+
+def check_grants(cluster: Cluster, book: Book, leader: int) -> None:
+    """A follower gets a grant if both builds know them. Otherwise its reads ask the leader."""
+    knows = {id: cluster.status(id)["build"] == str(HERE / "tenure") for id in cluster.members}
+    for id in set(cluster.members) - {leader}:
+        with contextlib.closing(Connection(cluster.port(id))) as reader:
+
+            def is_as_expected(id: int = id, reader: Connection = reader) -> bool:
+                is_answered = book.run(reader, f"reader-{id}", "get", "k0")["status"] == "ok"
+                return is_answered and bool(cluster.status(id)["grant_ns"]) == (knows[id] and knows[leader])
+
+            wait_until(f"member {id} has a grant if it can", is_as_expected, 30.0)
 
 
 def behind_by_a_snapshot(cluster: Cluster, load: Load, id: int) -> int:

@@ -19,6 +19,7 @@ store = tenure.open(
     cluster="web",
     member_id=int(os.environ["MEMBER_ID"]),
     members=dict(enumerate(os.environ["MEMBERS"].split(","), 1)),
+    config=tenure.Config(reads="everywhere"),
 )
 watched: dict[bytes, bytes | None] = {}
 

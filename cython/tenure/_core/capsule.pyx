@@ -9,6 +9,7 @@ from libc.stdint cimport int64_t, uint32_t
 from tenure._core.fence cimport ClosableFence, Fence
 from tenure._core.read_source cimport (
     Handle, ReadHandle, ReadSource, applied_index, lease_remaining_ns, release, retain, try_get, try_lease_read,
+    try_local_read,
 )
 
 
@@ -29,6 +30,7 @@ cdef extern from "tenure/capi.hpp":
         int64_t (*fence_try_get)(
             tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
         ) noexcept nogil
+        int64_t (*fence_try_local_read)(tenure_fence* handle) noexcept nogil
 
 
 cdef ReadHandle handle_of(object source):
@@ -60,6 +62,10 @@ cdef int64_t fence_try_lease_read(tenure_fence* handle) noexcept nogil:
     return try_lease_read(<Handle*>handle)
 
 
+cdef int64_t fence_try_local_read(tenure_fence* handle) noexcept nogil:
+    return try_local_read(<Handle*>handle)
+
+
 cdef int64_t fence_applied_index(tenure_fence* handle) noexcept nogil:
     return applied_index(<Handle*>handle)
 
@@ -84,5 +90,6 @@ table.fence_try_lease_read = fence_try_lease_read
 table.fence_applied_index = fence_applied_index
 table.fence_lease_remaining_ns = fence_lease_remaining_ns
 table.fence_try_get = fence_try_get
+table.fence_try_local_read = fence_try_local_read
 
 api = PyCapsule_New(&table, TENURE_CAPI_NAME, NULL)

@@ -59,6 +59,11 @@ cdef struct Evaluation:
     # On any member: the state holds everything that was committed before the lease clock showed `fresh_ns` (0: unknown), and
     # that clock advances by at least `slowest_rate` seconds a second. See _raft/freshness.pyx.
     void (*fresh)(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil
+    # On a member that asks for grants: an entry was received, and may never be committed. Readers under a grant need to
+    # know which keys it would change.
+    void (*examine)(void* self, uint64_t index, const char* entry, uint32_t size) noexcept nogil
+    # ... and the log now ends at `last`. Without `examined`, any of its entries may change any key.
+    void (*received)(void* self, uint64_t last, bint examined) noexcept nogil
     # Returns the committed state's time and date offset.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
     # On the leader, about once a second: the voters' wall clock. The machine moves the date if they differ for long.

@@ -1,7 +1,7 @@
 // The fence of a lease read: once it succeeds, data read by the same thread is at or past a legal point of the group's
 // history. Any thread, no lock, no call into Python. One check serves one call: never keep its answer for a later call.
 //
-// A `FenceHandle` ties the two words of one member together, with a reference count, for callers that keep a fence
+// A `FenceHandle` ties the words of one member together, with a reference count, for callers that keep a fence
 // across threads.
 #pragma once
 #include <atomic>
@@ -23,17 +23,43 @@ inline int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept {
     return applied_load(applied);                    // acquire (inside): the reader sees what was applied
 }
 
+// What a lease or a grant allows now. A state at `applied` or later is linearizable if that is at least `received`.
+// Otherwise it is so only for the keys that the entries in between leave alone. `applied` is -1 without either.
+struct Cover {
+    int64_t applied;
+    int64_t received;
+};
+
+constexpr bool is_whole(Cover cover) noexcept { return cover.applied >= cover.received; }
+
+// In the order of `fence`. A member that leads has no grant, and one that does not has cleared its lease.
+inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std::atomic<int64_t>* applied,
+                      const std::atomic<int64_t>* received) noexcept {
+    uint64_t word = lease_load(lease);
+    const bool leads = lease_expiry_of(word) != 0;
+    if (!leads) word = lease_load(grant);
+    if (__builtin_expect(!lease_covers(word, clock_now_ns()), 0)) return Cover{-1, 0};
+    const int64_t needed = leads ? 0 : received->load(std::memory_order_acquire);  // acquire: with what those entries touch
+    return Cover{applied->load(std::memory_order_acquire), needed};                // acquire: as in `fence`
+}
+
+inline Cover cover_here(const LeaseWord* lease, const LeaseWord* grant, const AppliedWord* applied) noexcept {
+    return cover_of(lease, grant, &applied->index, &applied->received);
+}
+
 struct FenceHandle {
     LeaseWord* lease;
+    LeaseWord* grant;
     AppliedWord* applied;
     std::atomic<int64_t> references;
 };
 
-// Takes references of its own to both words; null without memory.
-inline FenceHandle* fence_new(LeaseWord* lease, AppliedWord* applied) noexcept {
-    auto* handle = new (std::nothrow) FenceHandle{lease, applied, {1}};
+// Takes references of its own to the words; null without memory.
+inline FenceHandle* fence_new(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied) noexcept {
+    auto* handle = new (std::nothrow) FenceHandle{lease, grant, applied, {1}};
     if (handle == nullptr) return nullptr;
     lease_retain(lease);
+    lease_retain(grant);
     applied_retain(applied);
     return handle;
 }
@@ -48,6 +74,7 @@ inline void fence_release(FenceHandle* handle) noexcept {
     // acq_rel: every use before any release happens before the memory is freed
     if (handle == nullptr || handle->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     lease_release(handle->lease);
+    lease_release(handle->grant);
     applied_release(handle->applied);
     delete handle;
 }

@@ -1,4 +1,4 @@
-"""The fence of a lease read: checks the lease and returns the applied index. Any thread; defined in `fence.hpp`."""
+"""The fence of a lease read: checks the lease or a grant, and returns the applied index. Any thread; see `fence.hpp`."""
 
 from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
@@ -10,21 +10,32 @@ from tenure._core.lease cimport LeaseWord
 cdef extern from "tenure/_core/fence.hpp" namespace "tenure" nogil:
     cdef cppclass FenceHandle:
         LeaseWord* lease
+        LeaseWord* grant
         AppliedWord* applied
 
+    cdef struct Cover:
+        int64_t applied
+        int64_t received
+
+    bint is_whole(Cover cover) noexcept
+    Cover cover_of(
+        const LeaseWord* lease, const LeaseWord* grant, const atomic[int64_t]* applied,
+        const atomic[int64_t]* received) noexcept
+    Cover cover_here(const LeaseWord* lease, const LeaseWord* grant, const AppliedWord* applied) noexcept
     int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept       # the applied index, or -1
-    FenceHandle* fence_new(LeaseWord* lease, AppliedWord* applied) noexcept
+    FenceHandle* fence_new(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied) noexcept
     FenceHandle* fence_retain(FenceHandle* handle) noexcept
     void fence_release(FenceHandle* handle) noexcept
 
 
 cdef class Fence:
     cdef LeaseWord* lease                                 # borrowed from the handle: saves a step on the hot path
+    cdef LeaseWord* grant
     cdef AppliedWord* applied
     cdef FenceHandle* handle                              # one reference, set once
 
     @staticmethod
-    cdef Fence wrap(LeaseWord* lease, AppliedWord* applied)
+    cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied)
 
 
 cdef class FencedRead:
@@ -38,7 +49,8 @@ cdef class ClosableFence:
     cdef readonly object read_handle                      # the same user's `ReadHandle`, or None; set once
 
 
-cdef inline bint covers(ClosableFence closable) noexcept:
-    """Whether the lease covers this instant, as `fence` says; what is read afterwards is as new as the applied index."""
+cdef inline Cover cover_unless_closed(ClosableFence closable) noexcept:
     # relaxed: a read that begins after `close` has returned is already ordered after it
-    return not closable.closed.load(memory_order_relaxed) and fence(closable.fence.lease, closable.fence.applied) >= 0
+    if closable.closed.load(memory_order_relaxed):
+        return Cover(-1, 0)
+    return cover_here(closable.fence.lease, closable.fence.grant, closable.fence.applied)

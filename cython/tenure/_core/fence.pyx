@@ -13,21 +13,22 @@ from tenure._core.lease cimport Lease
 
 @cython.final
 cdef class Fence:
-    """The lease and the applied index of one member, checked together."""
+    """The lease, the grant and the applied index of one member, checked together."""
 
-    def __cinit__(self, Lease lease not None, AppliedIndex applied not None):
-        self.handle = fence_new(lease.word, applied.applied)
+    def __cinit__(self, Lease lease not None, AppliedIndex applied not None, Lease grant=None):
+        self.handle = fence_new(lease.word, lease.word if grant is None else grant.word, applied.applied)
         if self.handle == NULL:
             raise MemoryError("no memory for a fence")
         self.lease = lease.word
+        self.grant = self.handle.grant
         self.applied = applied.applied
 
     def __dealloc__(self):
         fence_release(self.handle)
 
     @staticmethod
-    cdef Fence wrap(LeaseWord* lease, AppliedWord* applied):
-        return Fence(Lease.wrap(lease), AppliedIndex.wrap(applied))
+    cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied):
+        return Fence(Lease.wrap(lease), AppliedIndex.wrap(applied), Lease.wrap(grant))
 
     @cython.annotation_typing(False)                      # else Cython checks the type of the result it has just built
     def try_lease_read(self) -> int | None:
@@ -39,6 +40,12 @@ cdef class Fence:
         cdef int64_t index = fence(self.lease, self.applied)
         return None if index < 0 else index
 
+    @cython.annotation_typing(False)                      # as above
+    def try_local_read(self) -> int | None:
+        """Like `try_lease_read`, but a grant will do, too, if this member has applied all that it has received."""
+        cdef Cover cover = cover_here(self.lease, self.grant, self.applied)
+        return cover.applied if is_whole(cover) else None
+
 
 @cython.final
 cdef class FencedRead:
@@ -47,16 +54,16 @@ cdef class FencedRead:
     def __cinit__(self, Fence fence not None, fall_back not None):
         """
         Args:
-            fall_back: called with `timeout=` when the lease does not cover the instant; its result is returned.
+            fall_back: called with `timeout=` when this member cannot answer alone; its result is returned.
         """
         self.fence = fence
         self.fall_back = fall_back
 
     @cython.annotation_typing(False)                      # as above
     def lease_read(self, *, timeout=None) -> int:
-        """Fence a read by the lease if it is valid, else by the fallback. Returns the applied index."""
-        cdef int64_t index = fence(self.fence.lease, self.fence.applied)
-        return self.fall_back(timeout=timeout) if index < 0 else index
+        """Fence a read by the lease or a grant, else by the fallback. Returns the applied index."""
+        cdef Cover cover = cover_here(self.fence.lease, self.fence.grant, self.fence.applied)
+        return cover.applied if is_whole(cover) else self.fall_back(timeout=timeout)
 
 
 def _set_clock_source(int clock_id) -> None:
@@ -76,6 +83,6 @@ cdef class ClosableFence:
 
     def close(self):
         """Close the fence permanently. May be called repeatedly."""
-        self.closed.store(True, memory_order_relaxed)         # relaxed: see `covers`
+        self.closed.store(True, memory_order_relaxed)         # relaxed: see `cover_unless_closed`
         if self.read_handle is not None:
             self.read_handle.close()

@@ -28,7 +28,9 @@ constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // neither a process's generatio
 
 struct ReadTarget {
     const LeaseWord* lease;
+    const LeaseWord* grant;
     const std::atomic<int64_t>* applied;
+    const std::atomic<int64_t>* received;
     bool (*is_alive)(const ReadTarget*);        // null if the member is in this process, where its end closes the lease
     // As `tenure_fence_try_get`; null if the state machine has no keys.
     int64_t (*get)(const ReadTarget*, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity);
@@ -36,7 +38,7 @@ struct ReadTarget {
 };
 
 inline ReadTarget fence_target(FenceHandle* fence) noexcept {
-    return ReadTarget{fence->lease, &fence->applied->index, nullptr, nullptr, nullptr};
+    return ReadTarget{fence->lease, fence->grant, &fence->applied->index, &fence->applied->received, nullptr, nullptr, nullptr};
 }
 
 // `fence` for a target: the applied index under a valid lease, or -1.
@@ -45,6 +47,11 @@ inline int64_t target_fence(const ReadTarget* target) noexcept {
     if (!lease_covers(word, clock_now_ns())) return -1;
     if (target->is_alive != nullptr && !target->is_alive(target)) return -1;  // A1
     return target->applied->load(std::memory_order_acquire);  // acquire: the reader sees what was applied
+}
+
+inline Cover target_cover(const ReadTarget* target) noexcept {
+    const Cover cover = cover_of(target->lease, target->grant, target->applied, target->received);
+    return target->is_alive == nullptr || target->is_alive(target) ? cover : Cover{-1, 0};  // A1
 }
 
 struct alignas(64) ReadCounter {

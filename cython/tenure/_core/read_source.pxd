@@ -4,14 +4,16 @@ from libc.stdint cimport int64_t
 from libcpp cimport bool
 from libcpp.atomic cimport atomic
 
-from tenure._core.fence cimport FenceHandle
+from tenure._core.fence cimport Cover, FenceHandle
 from tenure._core.lease cimport LeaseWord
 
 
 cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
     cdef struct ReadTarget:
         const LeaseWord* lease
+        const LeaseWord* grant
         const atomic[int64_t]* applied
+        const atomic[int64_t]* received
         bool (*is_alive)(const ReadTarget* target) noexcept nogil
         int64_t (*get)(
             const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
@@ -25,6 +27,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
         atomic[bool] closed
 
     int64_t target_fence(const ReadTarget* target) noexcept         # the applied index, or -1
+    Cover target_cover(const ReadTarget* target) noexcept
 
 
 cdef class ReadSource:
@@ -43,6 +46,7 @@ cdef class ReadHandle:
 cdef Handle* retain(Handle* handle) noexcept nogil
 cdef void release(Handle* handle) noexcept nogil
 cdef int64_t try_lease_read(Handle* handle) noexcept nogil
+cdef int64_t try_local_read(Handle* handle) noexcept nogil
 cdef int64_t applied_index(Handle* handle) noexcept nogil
 cdef int64_t lease_remaining_ns(Handle* handle) noexcept nogil
 cdef int64_t try_get(

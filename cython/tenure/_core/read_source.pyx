@@ -8,7 +8,7 @@ cimport cython
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.clock cimport clock_now_ns
-from tenure._core.fence cimport Fence
+from tenure._core.fence cimport Fence, is_whole
 from tenure._core.lease cimport lease_expiry_ns
 
 
@@ -102,6 +102,15 @@ cdef int64_t try_lease_read(Handle* handle) noexcept nogil:
     cdef int64_t index = target_fence(&handle.source.target)
     read_end(counter)
     return index
+
+
+cdef int64_t try_local_read(Handle* handle) noexcept nogil:
+    cdef ReadCounter* counter = read_begin(handle)
+    if counter == NULL:
+        return TENURE_ASK
+    cdef Cover cover = target_cover(&handle.source.target)
+    read_end(counter)
+    return cover.applied if is_whole(cover) else TENURE_ASK
 
 
 cdef int64_t applied_index(Handle* handle) noexcept nogil:

@@ -4,7 +4,7 @@ It is a front end without sockets, so a member that is not shared pays nothing f
 and the applied index into the store's memory, and tells the store what attached processes pin and hold. It never waits for one.
 
 The copy of the lease is extended at the end of a pass, so it may lag. It is never cleared late: Raft clears it as a dependent,
-together with the member's own word.
+together with the member's own word. Raft itself extends and clears the copy of a grant.
 """
 
 import os
@@ -30,6 +30,7 @@ from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_extend, leas
 from tenure._core.vec cimport Vec
 from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
 from tenure._host.member cimport Member
+from tenure._raft.holding cimport raft_add_grant_word
 from tenure._raft.lease_rule cimport lease_add_dependent
 from tenure._store.journal cimport journal_bytes
 from tenure._store.machine cimport KeyValueMachine
@@ -219,6 +220,7 @@ cdef void announce_end(Export* x) noexcept nogil:
     """A1: first the lease, then the alive word. The host frees the directory's lock later."""
     if is_alive(x.words):
         lease_close(&x.words.lease)
+        lease_close(&x.words.grant)
         alive_end(x.words)
         wake_sleepers(x)
 
@@ -227,6 +229,8 @@ cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Export* x = <Export*>self
     if x.now_ns == 0:
         x.guarded = alive_guard(x.words)
+        if x.guarded:
+            raft_add_grant_word(x.member.raft, &x.words.grant)
     x.now_ns = monotonic_ns
 
 

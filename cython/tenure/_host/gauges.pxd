@@ -28,6 +28,9 @@ cdef struct MemberGauges:
     uint64_t lapses_deadline
     uint64_t lapses_withdrawn
     uint64_t rate_alarms
+    uint64_t grants_given       # that stand now, on a leader
+    uint64_t awaited_holder     # the member whose report a commit waits for; 0 = none
+    uint64_t grant_pauses       # how often a member was refused grants for delaying commits
     uint64_t state_hash
     uint64_t state_hash_index
     uint64_t hashes_compared

@@ -52,6 +52,7 @@ from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
 from tenure._host.submissions cimport take_submissions
 from tenure._host.timekeeper cimport timekeeper_tick
 from tenure._net.transport cimport transport_due_ns, transport_flush, transport_hang_up, transport_on_event, transport_tick
+from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport is_sole_voter
 from tenure._raft.raft cimport raft_beat_along, raft_beats, raft_has_ready, raft_step_down
 from tenure._raft.state cimport Raft
@@ -359,7 +360,7 @@ cdef void hand_over(Host* host) noexcept nogil:
     """A graceful stop gives leadership away before it stops: lease cleared, promises released, TimeoutNow on its way.
 
     A sole voter skips this: it has no successor, would re-elect itself at the next tick, and finishes more writes by
-    staying.
+    staying. A follower gives its grant back, so that writes need not wait until it has run out.
     """
     cdef int64_t now_ns = clock_now_ns()
     cdef Raft* raft
@@ -367,6 +368,8 @@ cdef void hand_over(Host* host) noexcept nogil:
     for i in range(host.replicas.size):
         host.replicas.data[i].awake = True
         raft = host.replicas.data[i].member.raft
+        host.replicas.data[i].member.grants_wanted_ns = 0
+        raft_want_grants(raft, 0, now_ns)
         if raft.role == LEADER and raft.failed == OK and not is_sole_voter(raft):
             raft_step_down(raft, now_ns)
     process(host)
@@ -375,7 +378,7 @@ cdef void hand_over(Host* host) noexcept nogil:
 cdef bint is_busy(const Replica* r) noexcept nogil:
     cdef const Member* m = r.member
     if m.raft.failed == OK and (
-            m.proposals_head < m.proposals.size or m.writes_in_flight > 0
+            m.proposals_head < m.proposals.size or m.writes_in_flight > 0 or m.raft.is_stepping_down
             or (r.evaluator != NULL and evaluator_busy(r.evaluator))):
         return True
     return forwarder_busy(r.forwarder)

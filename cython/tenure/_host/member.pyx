@@ -29,6 +29,7 @@ from tenure._host.timings cimport histogram_add, history_count_reads, history_wa
 from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_room, writer_push
 from tenure._host.peers.roster cimport roster_encode, roster_learn
 from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
+from tenure._host.receipts cimport receipts_publish
 from tenure._host.skip_entries cimport DECISION_SKIP, skip_entries_note, skip_decision
 from tenure._host.skipped_commands cimport skipping_step
 from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, transfer_rest
@@ -36,6 +37,7 @@ from tenure._host.waiter cimport Caller, caller_answer
 from tenure._net.transport cimport transport_send
 from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.freshness cimport freshness_note
+from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport lease_close_dependents
 from tenure._raft.raft cimport (
     raft_appended,
@@ -55,7 +57,7 @@ from tenure._raft.raft cimport (
     raft_tick,
     raft_transfer,
 )
-from tenure._raft.state cimport Raft
+from tenure._raft.state cimport Raft, grant_stands
 from tenure._raft.types cimport (
     ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN,
     ERR_TOO_LARGE, LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes,
@@ -93,6 +95,19 @@ cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
             m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
 
 
+cdef void publish_grants(Member* m) noexcept nogil:
+    cdef uint64_t standing = 0, awaited = 0
+    cdef size_t i
+    for i in range(m.raft.given.size if m.raft.role == LEADER else 0):
+        if grant_stands(m.raft, &m.raft.given.data[i]):
+            standing += 1
+            if m.raft.given.data[i].awaited_index != 0:
+                awaited = m.raft.given.data[i].id
+    gauge_set(&m.gauges.grants_given, standing)
+    gauge_set(&m.gauges.awaited_holder, awaited)
+    gauge_set(&m.gauges.grant_pauses, m.raft.grant_pauses)
+
+
 cdef void publish_gauges(Member* m) noexcept nogil:
     gauge_set(&m.gauges.term, m.raft.term)
     gauge_set(&m.gauges.leader, m.raft.lead)
@@ -104,6 +119,7 @@ cdef void publish_gauges(Member* m) noexcept nogil:
     gauge_set(&m.gauges.last_index, raft_last_index(m.raft))
     gauge_set(&m.gauges.first_index, m.raft.log.offset + 1)
     gauge_set(&m.gauges.rate_alarms, m.raft.rate_alarms)
+    publish_grants(m)
     if m.machine.hash != NULL and m.hashed != m.raft.log.applied + 1:
         m.hashed = m.raft.log.applied + 1
         gauge_set(&m.gauges.state_hash, m.machine.hash(m.machine.self))
@@ -268,6 +284,8 @@ cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int
     if m.reads.size >= MAX_PENDING_READS or not m.reads.push(read):
         caller_answer(caller, ERR_OVERLOADED, 0, m.raft.term, m.raft.lead, NULL)
         return
+    if m.grants_wanted_ns:
+        raft_want_grants(m.raft, m.grants_wanted_ns, now_ns)
     code = raft_read_index(m.raft, read.read_id, now_ns)
     if code != OK:
         m.reads.size -= 1
@@ -493,6 +511,7 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
     if raft_ready(m.raft, &ready) != OK:
         ready_release(&ready)
         return False
+    receipts_publish(m, &ready)
     for i in range(ready.messages.size):
         transport_send(m.transport, m.group, &ready.messages.data[i])
     if ready.soft_changed:
@@ -791,6 +810,7 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
         return
     m.stopped = True
     lease_close(m.lease)
+    lease_close(m.grant)
     publish_freshness(m, 0)     # from now on, forwarded writes are answered without being applied here
     raft_fail(m.raft, code)
     lease_close_dependents(m.raft)
@@ -824,6 +844,7 @@ cdef void member_release(Member* m) noexcept nogil:
     if m.machine.self != NULL:
         m.machine.release(m.machine.self)
     lease_release(m.lease)
+    lease_release(m.grant)
     applied_release(m.applied)
     gauges_free(m.gauges)
     free(m)

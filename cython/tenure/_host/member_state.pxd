@@ -210,6 +210,9 @@ cdef struct Member:
     uint64_t id
     Raft* raft
     LeaseWord* lease
+    LeaseWord* grant
+    int64_t grants_wanted_ns    # for how long after a quorum read it asks for grants; 0 = it never does
+    bint has_examined_all       # see receipts.pyx
     AppliedWord* applied
     StateMachine machine        # `apply` null: entries go to a Python thread
     PythonMachine python

@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport memory_order_acquire
 
 from tenure._core.clock cimport clock_now_ns
+from tenure._core.fence cimport Cover, cover_of
 from tenure._core.vec cimport Vec
 from tenure._store.mapping cimport SlotPage, Words, is_alive, lease_covers, lease_load
 from tenure._store.reading cimport View, is_ours
@@ -27,3 +28,12 @@ cdef inline int64_t reader_fence(Reader reader) noexcept:
     if not lease_covers(word, clock_now_ns()) or not is_alive(reader.words):    # A1
         return -1
     return reader.words.applied.load(memory_order_acquire)      # acquire: the reader sees what was applied
+
+
+cdef inline Cover reader_cover(Reader reader) noexcept:
+    """The same with a grant, too."""
+    cdef Cover cover
+    if not is_ours(reader):
+        return Cover(-1, 0)
+    cover = cover_of(&reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received)
+    return cover if is_alive(reader.words) else Cover(-1, 0)    # A1

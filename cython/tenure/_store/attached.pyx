@@ -15,6 +15,7 @@ from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_or
 from posix.mman cimport munmap
 
 from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.fence cimport is_whole
 from tenure._store.journal cimport Journal
 from tenure._store.mapping cimport HOLD_CELLS, READABLE_BYTES, clock_offset_ns, round_sleep, slot_page_map, store_map
 from tenure._store.node cimport Root
@@ -156,6 +157,12 @@ cdef class Reader(View):
         """The applied index if the member lives and its lease covers this instant, else None. Never blocks."""
         cdef int64_t index = reader_fence(self)
         return None if index < 0 else index
+
+    @cython.annotation_typing(False)    # as above
+    def try_local_read(self) -> int | None:
+        """Like `try_lease_read`, but a grant will do, too, if the member has applied all that it has received."""
+        cdef Cover cover = reader_cover(self)
+        return cover.applied if is_whole(cover) else None
 
     @property
     def alive(self) -> bool:

@@ -3,9 +3,11 @@
 cimport cython
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_release
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
+from tenure._core.applied_index cimport AppliedIndex
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_wall_ms
 from tenure._core.evaluation cimport EVALUATION_DONE, HEARD_ALL, HEARD_SOME, Builds
@@ -96,6 +98,18 @@ cdef class HostByHand:
         if not self.machine.evaluation.logged(self.machine.self, self.index + <uint64_t>len(self.under_way)):
             raise MemoryError("no memory for an entry")
         return True
+
+    def receive(self, AppliedIndex applied not None, *, bint examined=True) -> None:
+        """Log what was evaluated, and tell readers of all uncommitted entries, as a holder of a grant does."""
+        cdef uint64_t last = self.index
+        cdef bytes entry
+        self.log()
+        for entry in self.under_way:
+            last += 1
+            if examined:
+                self.machine.evaluation.examine(self.machine.self, last, entry, <uint32_t>len(entry))
+        self.machine.evaluation.received(self.machine.self, last, examined)
+        applied.applied.received.store(<int64_t>last, memory_order_release)     # release: as in `received_publish`
 
     def commit(self) -> int:
         """Log and apply everything evaluated so far; returns the applied index."""

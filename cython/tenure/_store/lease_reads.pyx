@@ -1,4 +1,4 @@
-"""`LeaseReads`: reads of keys by the lease, each as one compiled call. Any thread.
+"""`LeaseReads`: reads of keys by the lease or a grant, each as one compiled call. Any thread.
 
 Most reads find a valid lease, a key whose expiry is not in doubt, and arguments of the usual types. Those are answered
 here. All others take the general path, which a Python subclass implements. Both give the same answers and errors.
@@ -12,6 +12,9 @@ whatever any client was told before the call began. The lease need not be checke
 the comparison lies within the call, and at that instant the answer was true. So a thread may be paused between any
 two steps.
 
+Under a grant, a follower also loads the end of its log, before the applied index. The entries between the two must leave the
+keys alone (rule 15).
+
 A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
 
     fresh_ns (acquire) -> clock -> comparison -> state
@@ -20,27 +23,34 @@ A read with `max_age` needs no lease if the state is recent enough (rule 12). Th
 cimport cython
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.fence cimport ClosableFence, covers
+from tenure._core.fence cimport ClosableFence, Cover, cover_unless_closed, is_whole
 from tenure._core.read_source cimport ReadHandle, ReadSource
 from tenure._store.age cimport age_s, at_most_s
-from tenure._store.attached cimport Reader, reader_fence
+from tenure._store.attached cimport Reader, reader_cover
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
 from tenure._store.native_reads cimport point_at_reader
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
+from tenure._store.received cimport covers_key
 
 import gc
+import math
 
 from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer
 
 cdef object UNDECIDED = Answer.UNDECIDED
+cdef object FOR_EVER = math.inf
 
 
 cdef bint is_usual(object timeout) noexcept:
     """Whether the general path would accept this timeout. Its value is irrelevant, because a lease read never waits."""
     return timeout is None or type(timeout) is float or type(timeout) is int
+
+
+cdef inline bint may_read(View view, Cover cover, object key, Key* name) except -1:
+    return view is not None and reads_key(key, name) and covers_key(view.shared, cover, name[0])
 
 
 @cython.final
@@ -71,8 +81,8 @@ cdef class ReaderCell:
 cdef class LeaseReads:
     """The base of `tenure.coordinator.KeyValue`, which implements the general path.
 
-    The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease, a key's expiry
-    is in doubt, or an argument is unusual or invalid.
+    The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease or grant, a
+    key's value or expiry is in doubt, or an argument is unusual or invalid.
     """
     cdef ClosableFence fence        # with `view`, in the member's own process
     cdef View view
@@ -97,31 +107,35 @@ cdef class LeaseReads:
         gc.collect(0)
         self.fence = fence
 
-    cdef inline View fenced_view(self, timeout):
-        """The view to read from if a lease covers this instant, else None."""
+    cdef inline View fenced_view(self, timeout, Cover* cover):
+        """The view to read from as far as `cover` allows, or None."""
         cdef Reader reader
         if not is_usual(timeout):
             return None
         if self.fence is not None:
-            return self.view if covers(self.fence) else None
+            cover[0] = cover_unless_closed(self.fence)
+            return self.view if cover.applied >= 0 else None
         if self.cell is None:
             return None
         reader = self.cell.load()
-        return reader if reader is not None and reader_fence(reader) >= 0 else None
+        if reader is None:
+            return None
+        cover[0] = reader_cover(reader)
+        return reader if cover.applied >= 0 else None
 
     cdef inline View open_view(self):
         """The view of a member that still runs, else None. A dead member's view lacks the writes made through its successor."""
         cdef Reader reader
         if self.fence is not None:
-            # relaxed: as in `covers`
+            # relaxed: as in `cover_unless_closed`
             return self.view if is_ours(self.view) and not self.fence.closed.load(memory_order_relaxed) else None
         if self.cell is None:
             return None
         reader = self.cell.load()
         return reader if reader is not None and is_ours(reader) and is_alive(reader.words) else None
 
-    cdef inline View usable_view(self, timeout, max_age):
-        """The view to read from if it is recent enough or a lease covers this instant, else None."""
+    cdef inline View usable_view(self, timeout, max_age, Cover* cover):
+        """As `fenced_view`. A view that is recent enough covers every key."""
         cdef View view
         cdef double limit_s
         if max_age is not None:
@@ -130,15 +144,17 @@ cdef class LeaseReads:
             limit_s = max_age
             view = self.open_view()
             if view is None or age_s(view.shared) < limit_s:
+                cover[0] = Cover(0, 0)
                 return view
             if not limit_s >= 0:    # negative or NaN
                 return None
-        return self.fenced_view(timeout)
+        return self.fenced_view(timeout, cover)
 
     cdef inline object look_now(self, key, timeout, max_age):
         cdef Key name
-        cdef View view = self.usable_view(timeout, max_age)
-        return view_get(view, 0, name, False) if view is not None and reads_key(key, &name) else UNDECIDED
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.usable_view(timeout, max_age, &cover)
+        return view_get(view, 0, name, False) if may_read(view, cover, key, &name) else UNDECIDED
 
     def get(self, key, default=None, *, max_age=None, timeout=None):
         """The value of `key`, or `default` if it has none."""
@@ -154,13 +170,14 @@ cdef class LeaseReads:
     def _get_many_now(self, keys, timeout, max_age):
         """The values of several keys at one instant."""
         cdef Key name
-        cdef View view = self.usable_view(timeout, max_age)
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.usable_view(timeout, max_age, &cover)
         cdef tuple wanted
         if view is None or (type(keys) is not list and type(keys) is not tuple):
             return UNDECIDED
         wanted = tuple(keys)            # a private copy
         for key in wanted:
-            if not reads_key(key, &name):
+            if not may_read(view, cover, key, &name):
                 return UNDECIDED
         return view_get_many(view, 0, wanted, False)
 
@@ -173,21 +190,45 @@ cdef class LeaseReads:
     def _hold_now(self, double max_age):
         """The newest state and its age, if that is below `max_age`."""
         cdef View view = self.open_view()
+        cdef Cover cover = Cover(-1, 0)
         cdef double age
         if view is None:
             return UNDECIDED
         age = age_s(view.shared)
         if not age < max_age:
             return UNDECIDED
-        if self.fenced_view(None) is view:
+        if self.fenced_view(None, &cover) is view and is_whole(cover):
             age = 0
         state = Snapshot(view)
         # A state that still shows an expired key is at least as old as that expiry.
         age = max(age, at_most_s(view.shared, state.overdue_ms() * 1000000))
         return (state, age) if age < max_age else UNDECIDED
 
+    def exists(self, key, *, timeout=None):
+        """Whether `key` has a value."""
+        return self.left_ms(key, timeout) is not None
+
+    def __contains__(self, key):
+        return self.left_ms(key, None) is not None
+
+    def ttl(self, key, *, timeout=None):
+        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        found = self.left_ms(key, timeout)
+        if found is None:
+            return None
+        cdef double left_ms = found
+        return FOR_EVER if left_ms < 0 else left_ms / 1000
+
     def _left_ms_now(self, key, timeout):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""
+        return self.left_ms_now(key, timeout)
+
+    cdef inline object left_ms(self, key, timeout):
+        found = self.left_ms_now(key, timeout)
+        return self._left_ms_generally(key, timeout) if found is UNDECIDED else found
+
+    cdef inline object left_ms_now(self, key, timeout):
         cdef Key name
-        cdef View view = self.fenced_view(timeout)
-        return view_ttl_ms(view, 0, name, False) if view is not None and reads_key(key, &name) else UNDECIDED
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.fenced_view(timeout, &cover)
+        return view_ttl_ms(view, 0, name, False) if may_read(view, cover, key, &name) else UNDECIDED

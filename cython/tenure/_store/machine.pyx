@@ -38,6 +38,7 @@ from tenure._store.old_answers cimport sweep_answers
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
+from tenure._store.received cimport received_entry, received_publish
 from tenure._store.store cimport (
     APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
     store_entry_bytes, store_expire, store_follow, store_follow_date, store_lead, store_listen, store_listen_no_more,
@@ -191,6 +192,14 @@ cdef void machine_fresh(void* self, int64_t fresh_ns, double slowest_rate) noexc
     if shared.fresh_ns.load(memory_order_relaxed) != fresh_ns:
         shared.slowest_rate.store(slowest_rate, memory_order_relaxed)   # relaxed: the next store publishes it
         shared.fresh_ns.store(fresh_ns, memory_order_release)           # release: a reader that sees it sees the state
+
+
+cdef void machine_examine(void* self, uint64_t index, const char* entry, uint32_t size) noexcept nogil:
+    received_entry((<Store*>self).versions.shared, index, entry, size)
+
+
+cdef void machine_received(void* self, uint64_t last, bint examined) noexcept nogil:
+    received_publish((<Store*>self).versions.shared, last, examined)
 
 
 cdef void machine_instants(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil:
@@ -368,6 +377,8 @@ evaluation.understands = machine_understands
 evaluation.limit = machine_limit
 evaluation.clock = machine_clock
 evaluation.fresh = machine_fresh
+evaluation.examine = machine_examine
+evaluation.received = machine_received
 evaluation.instants = machine_instants
 evaluation.date = machine_date
 evaluation.lead = machine_lead

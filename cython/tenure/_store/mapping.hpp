@@ -18,6 +18,7 @@ constexpr size_t READABLE_BYTES = size_t{72} << 30;
 // In the store's memory. The member's loop writes it, attached processes read it.
 struct Words {
     LeaseWord lease;                            // a copy of the member's; A2: in no registry, so no fork handler clears it
+    LeaseWord grant;                            // the same for its grant
     alignas(64) std::atomic<int64_t> applied;
     alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
     alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex of the loop's thread
@@ -44,6 +45,7 @@ inline Words* words_begin(void* at) noexcept {
     Words* words = new (at) Words();
     words->lease.word.store(lease_pack(1, 0));
     words->lease.references.store(1);  // never released: the word goes with the mapping
+    words->grant.word.store(lease_pack(1, 0));
     return words;
 }
 

@@ -13,6 +13,7 @@ cdef extern from "tenure/_store/mapping.hpp" namespace "tenure" nogil:
 
     cdef cppclass Words:
         LeaseWord lease
+        LeaseWord grant
         atomic[int64_t] applied
         atomic[uint32_t] round
 

@@ -10,13 +10,14 @@ from libcpp cimport bool
 from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
 
 from tenure._core.fence cimport Fence
-from tenure._core.read_source cimport ReadTarget, target_fence
+from tenure._core.read_source cimport ReadTarget, target_cover
 from tenure._store.age cimport age_s
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
 from tenure._store.node cimport Item, Key, Root
 from tenure._store.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
+from tenure._store.received cimport covers_key
 from tenure._store.space cimport space_at
 from tenure._store.tree cimport tree_find
 from tenure._store.versions cimport NO_VERSION, ReaderSlot, Shared, Slots, slot_is_intact, slots_try_take
@@ -63,13 +64,15 @@ cdef int64_t get(
 ) noexcept nogil:
     cdef Slots* slots = (<View>target.view).slots
     cdef const Shared* shared = (<View>target.view).shared
-    if key_size > UINT32_MAX or max_age_ns < 0 or not (is_recent(target, max_age_ns) or target_fence(target) >= 0):
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    if key_size > UINT32_MAX or max_age_ns < 0:
+        return TENURE_ASK
+    if not (is_recent(target, max_age_ns) or covers_key(shared, target_cover(target), name)):
         return TENURE_ASK
     cdef int32_t number = slots_try_take(slots, shared)
     if number < 0:
         return TENURE_ASK
     cdef ReaderSlot* pin = &slots.readers[number]
-    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
     cdef int64_t size = copy_value((<View>target.view).base, shared, pin, name, buffer, capacity)
     if not slot_is_intact(pin):
         size = TENURE_ASK
@@ -82,7 +85,9 @@ cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
     if reader is None or not is_ours(reader):
         source.point_at(NULL, None)
     else:
-        target = ReadTarget(&reader.words.lease, &reader.words.applied, member_is_alive, get, <void*>reader)
+        target = ReadTarget(
+            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive, get,
+            <void*>reader)
         source.point_at(&target, reader)
 
 

@@ -22,6 +22,7 @@ from tenure._store.effects cimport end_of, state_digest
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport journal_release
 from tenure._store.node cimport DATABASES
+from tenure._store.received cimport received_time_ms
 from tenure._store.space cimport space_at
 from tenure._store.store cimport date_of, group_time_ms, store_release
 from tenure._store.tree cimport tree_count, tree_find
@@ -177,7 +178,7 @@ cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Share
         return EXPIRY_PENDING
     if end_ms <= <int64_t>root.time_ms:
         return EXPIRY_PASSED       # the group's time never goes back
-    return EXPIRY_PENDING if clock == NULL or end_ms > group_time_ms(clock) else EXPIRY_UNDECIDED
+    return EXPIRY_PENDING if clock == NULL or end_ms > max(group_time_ms(clock), received_time_ms(clock)) else EXPIRY_UNDECIDED
 
 
 cdef inline const Item* find_item(View view, Pin pin, const Query* query) noexcept:

@@ -11,6 +11,7 @@
 namespace tenure {
 
 constexpr int READERS = 128;
+constexpr uint32_t TOUCHED_SLOTS = 1024;
 constexpr uint64_t NO_VERSION = ~uint64_t{0};
 constexpr uint64_t REVOKED = NO_VERSION - 1;  // in the slot of an attached process: still taken, but it protects nothing
 
@@ -31,6 +32,11 @@ struct alignas(64) Shared {
     std::atomic<int64_t> fresh_ns{0};    // the published state was complete at this reading of the lease clock; 0 = unknown
     std::atomic<double> slowest_rate{0};  // of the lease clock, as a share of real time
     Slots slots;                         // of the member's own process
+    // For reads under a grant; see `received.pxd`.
+    alignas(64) std::atomic<int64_t> received{0};    // the last index of the log
+    std::atomic<int64_t> barrier{0};                 // the last entry that may change any key
+    std::atomic<int64_t> received_time_ms{0};        // the latest time in the log
+    alignas(64) std::atomic<int64_t> touched[TOUCHED_SLOTS]{};  // by the hash of a key: the last entry that names one
 };
 
 // Whether the writer has kept everything that was read under this pin so far. The fence keeps those reads before the load.

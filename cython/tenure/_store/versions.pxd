@@ -33,6 +33,7 @@ from tenure._store.space cimport Space
 
 cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
     const int READERS
+    const uint32_t TOUCHED_SLOTS
     const uint64_t NO_VERSION
     const uint64_t REVOKED
     cdef cppclass ReaderSlot:
@@ -47,6 +48,10 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
         atomic[int64_t] fresh_ns
         atomic[double] slowest_rate
         Slots slots
+        atomic[int64_t] received
+        atomic[int64_t] barrier
+        atomic[int64_t] received_time_ms
+        atomic[int64_t]* touched
     cdef cppclass Gate:
         atomic[uint32_t] changes
     bint slot_is_intact(const ReaderSlot* slot) noexcept

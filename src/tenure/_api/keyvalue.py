@@ -96,23 +96,16 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         """The general path of `get`, for reads that the lease does not cover."""
         return key_reads.one(self._groups, VALUE, key_bytes(key), timeout, max_age)
 
+    def _left_ms_generally(self, key: Key, timeout: Duration | None) -> Any:
+        """The same for `ttl` and `exists`."""
+        return key_reads.one(self._groups, TTL_MS, key_bytes(key), timeout)
+
     def get_many(
         self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> list[bytes | None]:
         """The values of `keys`, all of the same instant."""
         now = self._get_many_now(keys, timeout, max_age)
         return key_reads.values(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
-
-    def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """Whether `key` has a value."""
-        return self.ttl(key, timeout=timeout) is not None
-
-    def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
-        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
-        left_ms = self._left_ms_now(key, timeout)
-        if left_ms is not UNDECIDED:
-            return seconds(left_ms)
-        return seconds(key_reads.one(self._groups, TTL_MS, key_bytes(key), timeout))
 
     def snapshot(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Snapshot:
         """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
@@ -334,9 +327,6 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
     def __delitem__(self, key: Key) -> None:
         if not self.delete(key):
             raise KeyError(key)
-
-    def __contains__(self, key: Key) -> bool:
-        return self.exists(key)
 
     __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
 

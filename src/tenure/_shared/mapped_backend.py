@@ -1,7 +1,7 @@
 """`MappedBackend`: the store of an attached process, which reads the member's memory.
 
-Under the lease a read needs nothing else; without it, a fence goes over the socket first (rule A11). A process that
-cannot map the store has no replica (rule A10).
+Under the lease or a grant a read needs nothing else; otherwise a fence goes over the socket first (rule A11). A process
+that cannot map the store has no replica (rule A10).
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class MappedBackend(SocketBackend):
     def view(self, *, leased: bool = False) -> Reader | None:
         """See `Backend`."""
         reader = self._reader()
-        return None if leased and reader is not None and reader.try_lease_read() is None else reader
+        return None if leased and reader is not None and reader.try_local_read() is None else reader
 
     def fence(self, deadline: float | None) -> Reader | None:
         """See `Backend`."""

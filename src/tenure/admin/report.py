@@ -35,7 +35,12 @@ if TYPE_CHECKING:
 __all__ = ["MemberReport", "metrics_text"]
 
 # What each counter counts, as Prometheus and the manual show it.
+GRANTS = {
+    "grants_given": "on the leader: the followers whose reports each write waits for, since they hold grants",
+    "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
+}
 COUNTERS = {
+    "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
     "missed_ticks": "steps of the member's timers that were skipped because it was late",
     "passes": "rounds of the member's main loop",
     "late_passes": "rounds of the main loop that took longer than a tick",
@@ -148,6 +153,7 @@ class MemberReport:
             "last_index": status.last_index,
             "lease_remaining_ns": lease_remaining_ns,
             "lease_duration_ns": getattr(engine, "lease_duration_ns", 0),
+            "grant_remaining_ns": status.grant_remaining_ns,
             "failure": status.failure,
             "notices": notices_json((*status.notices, *self._import_notices())),
             "counters": dict(status.counters),
@@ -286,6 +292,17 @@ def metrics_text(report: Mapping[str, Any]) -> str:
             "how long the lease remains valid; 0 without a lease",
             ("", remaining),
         )
+    if "grant_remaining_ns" in report:
+        remaining = report["grant_remaining_ns"] / 1e9
+        add(
+            "grant_remaining_seconds",
+            "gauge",
+            "how long this follower's grant remains valid; 0 without one",
+            ("", remaining),
+        )
+    for name, meaning in GRANTS.items():
+        if name in report.get("counters", {}):
+            add(name, "gauge", meaning, ("", report["counters"][name]))
     peers = [(f'peer="{one["id"]}",address="{one["address"]}"', one) for one in report.get("peers", ())]
     if peers:
         reached = ((f"{{{label}}}", float(one["connected"])) for label, one in peers)

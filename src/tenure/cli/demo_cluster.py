@@ -66,6 +66,11 @@ class Member:
         return max(0, self.lease_expiry_ns - now_ns())
 
     @property
+    def grant_left_ns(self) -> int:
+        """What was left of a follower's grant in its last report. Grants are renewed faster than reports arrive."""
+        return self.report.get("grant_remaining_ns", 0) if self.state == "follower" else 0
+
+    @property
     def state(self) -> str:
         """The member's state, as far as this process knows."""
         if self.paused:
@@ -126,7 +131,7 @@ class DemoCluster:
 
     def _spawn(self, member: Member) -> tuple[Member, threading.Event]:
         command = [sys.executable, "-m", "tenure.cli", "serve", str(self.file), "--id", str(member.id)]
-        command += ["--until-input-ends"]
+        command += ["--until-input-ends", "--set", "reads=everywhere"]
         if self._rate is not None:
             command += ["--exercise", str(self._rate)]
         with member.log_path.open("a", encoding="utf-8") as log:

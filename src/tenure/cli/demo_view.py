@@ -38,7 +38,8 @@ CALLS = {
 LEGEND = (
     ("this demo", "Three members run on this machine under a small load. One of them is elected leader."),
     ("lease", "The time for which the leader may answer reads from memory. It keeps renewing it."),
-    ("quorum", "A majority of the members. Without a lease, a read has to ask one."),
+    ("grant", "The same for a follower. While it lasts, writes wait until that follower has received them."),
+    ("quorum", "A majority of the members. Without a lease or a grant, a read has to ask one."),
     ("term", "Rises with each election."),
     (
         "commit, applied",
@@ -195,7 +196,7 @@ def header(scene: Scene) -> Text:
     """One line: what this is, and how long it has been running."""
     clock = f"{scene.elapsed_s:.0f} s" if scene.seconds is None else f"{scene.elapsed_s:.0f} of {scene.seconds:.0f} s"
     line = Text(" tenure ", style="bold reverse")
-    line.append("  three members, one leader, reads from its lease", style="bold")
+    line.append("  three members, one leader, reads from memory", style="bold")
     line.append(f"   {clock}", style="dim")
     return line
 
@@ -207,7 +208,7 @@ def members_panel(scene: Scene) -> Panel:
     table.add_column("role", no_wrap=True)
     for name in ("term", "commit", "applied", "keys"):
         table.add_column(name, justify="right", no_wrap=True)
-    table.add_column("lease remaining", no_wrap=True, min_width=26)
+    table.add_column("lease or grant remaining", no_wrap=True, min_width=26)
     for member in scene.members:
         report = member.report
         state = member.state
@@ -223,7 +224,7 @@ def members_panel(scene: Scene) -> Panel:
         )
     return Panel(
         Group(table, Text(), sums(scene.totals)),
-        title="cluster: the leader reads from memory while its lease lasts",
+        title="cluster: a member reads from memory while its lease or grant lasts",
         title_align="left",
         box=box.ROUNDED,
         border_style="dim",
@@ -235,7 +236,6 @@ def sums(total: Totals) -> Table:
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
-    reads.append(" (followers always do)", style="dim")
     lapses = ", ".join(
         f"{count} by {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
     )
@@ -268,11 +268,13 @@ def number(value: int | None, known: bool) -> Text:
 
 
 def lease_cell(member: Member) -> Text:
-    """A bar that drains, for the leader, and for a leader that was stopped."""
+    """A bar that drains, for the leader, a leader that was stopped, and a follower with a grant."""
     duration = member.report.get("lease_duration_ns", 0)
     left = member.lease_left_ns
     if member.state in ("leader", "stopped") and left and duration:
         return lease_bar(left, duration, "green" if member.state == "leader" else "yellow")
+    if member.grant_left_ns and duration:
+        return lease_bar(member.grant_left_ns, duration, "cyan")
     if member.state == "stopped" and member.report.get("state") == "leader":
         return Text("has run out", style="red")
     return Text("·" * 16 + "  none", style="dim")
@@ -422,6 +424,7 @@ def plain_line(scene: Scene) -> str:
         "applied=" + "/".join(str(member.report.get("applied_index", "-")) for member in scene.members),
         "roles=" + "/".join(member.state for member in scene.members),
         f"lease_ms={leader.lease_left_ns / MS:.0f}" if leader else "lease_ms=-",
+        f"grants={sum(member.grant_left_ns > 0 for member in scene.members)}",
         f"hits={total.hits}",
         f"misses={total.misses}",
         *(f"lapses_{cause}={count}" for cause, count in sorted(total.lapses.items())),

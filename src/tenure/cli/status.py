@@ -22,7 +22,7 @@ from tenure.cli.admin_options import ca_option, console_for_tables, read_token, 
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from rich.table import Table
@@ -206,6 +206,7 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
                 "commit": f"{report.get('commit_index', 0):,}",
                 "applied": f"{report.get('applied_index', 0):,}",
                 "lease": milliseconds(report.get("lease_remaining_ns", 0)),
+                "reads": reads_of(report),
                 "keys": f"{report.get('keys', 0):,}",
                 "lapses": str(sum(count for name, count in counters.items() if name.startswith("lapses_"))),
                 "up": f"{report.get('uptime_s', 0):.0f} s",
@@ -213,6 +214,13 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
             }
         table.add_row(*(cells.get(name, "-") for name, _, _ in shown))
     return table
+
+
+def reads_of(report: Mapping[str, Any]) -> str:
+    """How a member answers a linearizable read now. Writes wait for a member with a grant."""
+    if report.get("lease_remaining_ns"):
+        return "lease"
+    return "grant" if report.get("grant_remaining_ns") else "quorum"
 
 
 # The name, whether its values are numbers, and whether it is shown on a narrow terminal.
@@ -224,6 +232,7 @@ COLUMNS = (
     ("commit", True, False),
     ("applied", True, True),
     ("lease", True, True),
+    ("reads", False, False),
     ("keys", True, False),
     ("lapses", True, True),
     ("up", True, False),

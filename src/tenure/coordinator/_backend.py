@@ -34,7 +34,7 @@ class Dispatcher(Protocol):
 
     def check(self) -> None: ...
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None: ...
-    def try_lease_read(self) -> int | None: ...
+    def try_local_read(self) -> int | None: ...
     def linearizable_read(self, timeout: float | None = None) -> int: ...
     def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult: ...
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult: ...
@@ -126,14 +126,14 @@ class MemberBackend(Backend):
     def fence(self, deadline: float | None) -> View:
         """See `Backend`."""
         coordinator, machine = self._current
-        if coordinator.try_lease_read() is None:
+        if coordinator.try_local_read() is None:
             coordinator.linearizable_read(timeout=left_of(deadline))
         return machine.view
 
     async def fence_async(self, deadline: float | None) -> View:
         """See `Backend`."""
         coordinator, machine = self._current
-        if coordinator.try_lease_read() is None:
+        if coordinator.try_local_read() is None:
             if not self._has_aio():
                 return await background().aside(self.fence, deadline)
             coordinator.check()
@@ -143,7 +143,7 @@ class MemberBackend(Backend):
     def view(self, *, leased: bool = False) -> View | None:
         """See `Backend`. A closed member keeps its memory."""
         coordinator, machine = self._current
-        return None if leased and coordinator.try_lease_read() is None else machine.view
+        return None if leased and coordinator.try_local_read() is None else machine.view
 
     def notices(self) -> Mapping[str, str]:
         """See `Backend`."""

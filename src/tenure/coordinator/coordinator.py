@@ -45,15 +45,17 @@ class Coordinator:
 
     Attributes:
         engine: the engine below.
-        lease_read: `lease_read(timeout=None)`: fences a read by the lease if it is valid, else by a quorum; returns the
+        lease_read: `lease_read(timeout=None)`: fences a read by the lease or a grant, else by a quorum; returns the
             applied index. What the calling thread then reads from this member's state machine is linearizable.
         try_lease_read: the applied index if a lease covers this instant, else None. Never blocks. The result does not
             cover requests that begin after the call.
-        fence: the compiled fence behind `try_lease_read`, for reads that are compiled too; None over other engines.
+        try_local_read: the same, but a follower's grant will do, too. So it does not show that this member leads.
+        fence: the compiled fence behind these two, for reads that are compiled too; None over other engines.
     """
 
     lease_read: Callable[..., int]
     try_lease_read: Callable[[], int | None]
+    try_local_read: Callable[[], int | None]
 
     def __init__(
         self, engine: Engine, *, machine: object = None, close_engine: bool = True, forward: bool = True
@@ -96,6 +98,8 @@ class Coordinator:
             self.try_lease_read = no_lease
             if isinstance(compiled, Fence):  # this fence never holds, but compiled reads with `max_age` need no lease
                 self.fence = ClosableFence(Fence(Lease(), AppliedIndex()), self._handle)
+        has_grants = duration_ns > 0 and isinstance(compiled, Fence)
+        self.try_local_read = compiled.try_local_read if has_grants and compiled else self.try_lease_read
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -209,7 +213,7 @@ class Coordinator:
         """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly."""
         self._closed = True
         self.lease_read = self._read_by_quorum  # which raises `Closed`, even if the engine stays open
-        self.try_lease_read = no_lease
+        self.try_lease_read = self.try_local_read = no_lease
         if self.fence is not None:
             self.fence.close()
         if self._own is not None:

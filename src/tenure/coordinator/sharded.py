@@ -97,7 +97,7 @@ class ShardedCoordinator:
         Groups whose lease holds are asked first, all at one instant; the others ask their quorums after that.
         """
         deadline = deadline_of(timeout)
-        found = {group: group.try_lease_read() for group in dict.fromkeys(map(self.group_of, keys))}
+        found = {group: group.try_local_read() for group in dict.fromkeys(map(self.group_of, keys))}
         return {
             group: group.lease_read(timeout=left_of(deadline)) if index is None else index
             for group, index in found.items()

@@ -201,8 +201,8 @@ class AsyncEngine:
             await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
 
     async def lease_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Fence a read by the lease, without suspending, or else by a quorum. Returns the applied index."""
-        index = self._calls.try_lease_read()
+        """Fence a read by the lease or a grant, without suspending, or else by a quorum. Returns the applied index."""
+        index = self._calls.try_local_read()
         if index is not None:
             return index
         return await self.linearizable_read(timeout=timeout)

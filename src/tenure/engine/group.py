@@ -67,14 +67,16 @@ class GroupEngine:
     """One member of one group: an `Engine`, a `LeaseProvider` and a `LeaseReader`. Made by a `NativeEngine`.
 
     Attributes:
-        lease_read: `lease_read(*, timeout=None)` fences a read and returns the applied index. It uses the lease if that
-            is valid. Otherwise it calls `linearizable_read` and raises the same errors.
+        lease_read: `lease_read(*, timeout=None)` fences a read and returns the applied index. It uses the lease or a
+            grant if it can. Otherwise it calls `linearizable_read` and raises the same errors.
         try_lease_read: returns the applied index if the lease is valid now, else None. It never blocks or raises. The
             result does not cover requests that begin after the call.
+        try_local_read: the same, but a follower's grant will do, too. So it does not show that this member leads.
     """
 
     lease_read: LeaseRead
     try_lease_read: Callable[[], int | None]
+    try_local_read: Callable[[], int | None]
 
     def __init__(
         self,
@@ -100,6 +102,7 @@ class GroupEngine:
         self._lease_duration_ns = max(0, config.lease_ns - max(1, granularity_ns())) if config.lease_ns else 0
         self._first_attempt_ns = round(min(config.election_timeout_s, config.call_timeout_s) * 1e9)
         self.try_lease_read = core.fence.try_lease_read
+        self.try_local_read = core.fence.try_local_read
         self.lease_read = FencedRead(core.fence, without_owning(self.linearizable_read)).lease_read
         self._read_source = member_source(core.fence, state_machine)
         lifecycle.at_end(self._read_source.close)
@@ -347,6 +350,7 @@ class GroupEngine:
             failure=failure_name(gauges["failed"]),
             counters=MappingProxyType({name: value for name, value in gauges.items() if name not in NAMED_GAUGES}),
             notices=self._notices(),
+            grant_remaining_ns=self._core.grant.remaining_ns,
         )
 
     def history(self) -> dict[str, Any]:

@@ -172,7 +172,7 @@ class Status:
     """A member's status. Each field is exact, but the fields are not read at the same instant.
 
     `failure` says why a member is in state `failed`. `notices` lists current problems. `counters` holds the engine's
-    other metrics by name.
+    other metrics by name. `grant_remaining_ns` is how long a follower may still read from its own memory.
     """
 
     member_id: int
@@ -188,6 +188,7 @@ class Status:
     failure: str | None
     counters: Mapping[str, int]
     notices: tuple[Notice, ...] = ()
+    grant_remaining_ns: int = 0
 
 
 @runtime_checkable

@@ -28,6 +28,7 @@ ENDS = {
     "dynamodb": r"GetItem, one client +[1-9]",
     "failover": r"transfer +slowest_client +1 +\d",
     "fence": r"compiled ratio +\d",
+    "grants": r"slow holder: \d+ of [1-9]",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
     "resp": r"lease hits [1-9]",
@@ -39,7 +40,7 @@ ENDS = {
 }
 NEEDS = {"dynamodb": "wrk", "signed_reads": "wrk", "web_service": "wrk", "resp": "redis-benchmark"}
 # These count on a leader that stays, or on answers within a limit.
-DISTURBED_BY_LOAD = {"attached", "failover", "limits", "long_log", "resp", "snapshots", "web_service"}
+DISTURBED_BY_LOAD = {"attached", "failover", "grants", "limits", "long_log", "resp", "snapshots", "web_service"}
 
 
 def run(*arguments, cwd):

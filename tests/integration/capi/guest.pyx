@@ -83,6 +83,10 @@ cdef class Reader:
             index = capi.tenure_fence_try_lease_read(self.handle)
         return index
 
+    def read_locally(self) -> int:
+        """The same, but a grant will do."""
+        return capi.tenure_fence_try_local_read(self.handle)
+
     def read_until_refused(self, int64_t at_most) -> int:
         """Fences in a loop that never takes the GIL; returns how many held before the first refusal."""
         cdef int64_t held = 0

@@ -182,6 +182,21 @@ def test_a_follower_answers_only_within_max_age(guest):
         assert reader.get(b"key", FOR_EVER) == b"value"
 
 
+def test_a_follower_answers_under_a_grant(guest):
+    with Cluster(3, config=tenure.Config(reads="everywhere")) as cluster:
+        follower = cluster.followers[0]
+        cluster.leader["key"] = b"value"
+        reader = guest.Reader(follower)
+        assert reader.get(b"key") == reader.read_locally() == guest.ASK
+        until(lambda: follower["key"] and reader.get(b"key") == b"value" and reader.read_locally() > 0)
+        assert (reader.read(), reader.lease_remaining_ns()) == (guest.ASK, 0)
+        for id, store in list(cluster.stores.items()):
+            if store is not follower:
+                cluster.stop(id, graceful=False)
+        time.sleep(0.3)
+        assert reader.get(b"key") == reader.read_locally() == guest.ASK
+
+
 def test_a_deposed_leader_asks(guest):
     with Cluster(3) as cluster:
         leader, successor = cluster.leader, cluster.followers[0]

@@ -77,7 +77,7 @@ def test_in_a_terminal_it_draws_a_picture():
     for part in (
         "how to read this",
         "cluster",
-        "lease remaining",
+        "lease or grant remaining",
         "latency",
         "quorum read",
         "redis-cli -p",

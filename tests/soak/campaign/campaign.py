@@ -292,8 +292,8 @@ class Campaign:
         return wrong_with(self.book.operations)
 
 
-def run(folder: Path, *, operations: int, seconds: float, seed: int) -> Result:
-    """Run for this many operations, or for this long."""
-    with Cluster(folder, seed=seed, wall_clocks=True, lifetime_s=int(seconds) + 120) as cluster:
+def run(folder: Path, *, operations: int, seconds: float, seed: int, reads: str = "lease") -> Result:
+    """Run for this many operations, or for this long. `reads` is the members' setting."""
+    with Cluster(folder, seed=seed, reads=reads, wall_clocks=True, lifetime_s=int(seconds) + 120) as cluster:
         cluster.leader()
         return Campaign(folder, cluster, operations=operations, seconds=seconds, seed=seed).run()

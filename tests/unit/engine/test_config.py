@@ -17,6 +17,7 @@ def test_the_defaults_are_the_published_ones():
         "election_ticks": 100,
         "heartbeat_ticks": 10,
         "promise_ns": 990_000_000,
+        "grants_wanted_ns": 0,
         "rate_numerator": 1,
         "rate_denominator": 8,
         "max_message_bytes": 1 << 20,

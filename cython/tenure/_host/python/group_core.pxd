@@ -17,6 +17,7 @@ cdef class GroupCore:
     cdef object owner           # the HostCore that it lives in; None: this is one
     cdef int pid
     cdef readonly Lease lease
+    cdef readonly Lease grant
     cdef readonly AppliedIndex applied
     cdef readonly Fence fence
 

@@ -55,6 +55,7 @@ from tenure._host.timekeeper cimport timekeeper_open
 from tenure._net.tls cimport SecureContext, tls_context_retain
 from tenure._net.transport cimport TransportConfig, transport_port
 from tenure._raft.conf_change cimport conf_change_check, conf_change_encode
+from tenure._raft.holding cimport raft_add_grant_word
 from tenure._raft.raft cimport raft_default_config, raft_new, raft_note_snapshot
 from tenure._raft.state cimport RaftConfig
 from tenure._raft.types cimport MAX_CHANGES, MAX_MEMBERS, OK, ConfChange, Configuration, Snapshot
@@ -281,6 +282,8 @@ cdef class HostCore(GroupCore):
                 found = wal_recovered(self.host.wal, i)
         m.id = self.host.directory.member_id
         m.lease = lease_new()
+        m.grant = lease_new()
+        m.grants_wanted_ns = options.grants_wanted_ns
         m.applied = applied_new()
         m.gauges = gauges_new()
         m.events = &self.host.shared.events
@@ -290,7 +293,7 @@ cdef class HostCore(GroupCore):
         m.connected_index = UINT64_MAX
         m.next_read_id = (self.host.directory.start_counter << 40) + 1
         replica.member = m
-        if not self.host.replicas.push(replica) or m.lease == NULL or m.applied == NULL or m.gauges == NULL:
+        if not self.host.replicas.push(replica) or m.lease == NULL or m.grant == NULL or m.applied == NULL or m.gauges == NULL:
             raise MemoryError("no memory for a member")
         gauge_set(&m.gauges.member_id, m.id)
         m.snapshots.every = options.snapshot_every
@@ -326,6 +329,7 @@ cdef class HostCore(GroupCore):
             m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
         if m.group != 0:        # there may be hundreds, so they send only three heartbeats per election timeout
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
+        config.grant_ns = min(3 * config.heartbeat_ticks * self.host.config.tick_ns, config.promise_ns)
         config.nonce = random_word()
         config.seed = ((self.host.directory.start_counter << 16) ^ <uint64_t>clock_now_ns()) + m.group
         m.raft = raft_new(
@@ -333,6 +337,7 @@ cdef class HostCore(GroupCore):
             chosen.index, m.lease, clock_now_ns())
         if m.raft == NULL:
             raise CoreError("raft", 2)
+        raft_add_grant_word(m.raft, m.grant)
         if chosen.index > m.raft.log.latest_snapshot.index and raft_note_snapshot(
                 m.raft, chosen.index, &configuration) != OK:
             raise CoreError("raft", 2)
@@ -346,8 +351,9 @@ cdef class HostCore(GroupCore):
         into.pid = self.pid
         into.owner = None if into is self else self
         into.lease = Lease.wrap(m.lease)
+        into.grant = Lease.wrap(m.grant)
         into.applied = AppliedIndex.wrap(m.applied)
-        into.fence = Fence.wrap(m.lease, m.applied)
+        into.fence = Fence.wrap(m.lease, m.grant, m.applied)
         return 0
 
     cdef int open_network(

@@ -34,6 +34,7 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     wal.snapshot_every = left.pop("snapshot_every", 10000)
     wal.snapshot_hold_bytes = left.pop("snapshot_hold_bytes", 256 << 20)
     wal.tells_address = left.pop("tells_address", True)
+    wal.grants_wanted_ns = left.pop("grants_wanted_ns", 0)
     wal.max_memory_bytes = left.pop("max_memory_bytes", UINT64_MAX)
     transport.max_frame_bytes = left.pop("max_frame_bytes", 16 << 20)
     # An entry also holds the value's key and the effect's header. With the headers of a message it must fit into one frame,

@@ -1,14 +1,16 @@
 """Checks each parsed request, and either answers it at once or starts an op for it."""
 
-from libc.stdint cimport int32_t, uint32_t
+from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.stdio cimport snprintf
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.fence cimport fence
+from tenure._core.fence cimport Cover, cover_here, is_whole
 from tenure._net.resp cimport resp_is
 from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport FLAG_MAY_READ, FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, Command
+from tenure._redis.call cimport (
+    FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, Command,
+)
 from tenure._redis.connections.client_commands cimport end_client
 from tenure._redis.connections.monitor_lines cimport monitors_watched
 from tenure._redis.connections.monitors cimport show_request
@@ -35,6 +37,7 @@ from tenure._redis.connections.types cimport (
 from tenure._redis.execute cimport check_request
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.node cimport Key
+from tenure._store.received cimport covers_key
 
 cdef enum Admission:
     REQUEST_WAITS               # for its client's earlier commands, or for the end of a pause
@@ -80,11 +83,26 @@ cdef bint begin_write(
     return True
 
 
+cdef bint is_covered(const ClientSide* s, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Under a grant, a command that names all its keys needs only the entries that may touch them."""
+    cdef Cover cover = cover_here(s.front.member.lease, s.front.member.grant, s.front.member.applied)
+    cdef int64_t at = command.first_key, last = command.last_key + (<int64_t>count if command.last_key < 0 else 0)
+    if is_whole(cover):
+        return True
+    if cover.applied < 0 or at <= 0 or command.flags & (FLAG_READ | FLAG_MOVABLE_KEYS) != FLAG_READ:
+        return False
+    while at <= last and at < count:
+        if not covers_key(s.front.store.versions.shared, cover, arguments[at]):
+            return False
+        at += max(command.key_step, 1)
+    return True
+
+
 cdef bint execute_read_here(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Under the lease, if there is one. False: it has to be confirmed otherwise."""
+    """Under the lease or a grant, if there is one. False: it has to be confirmed otherwise."""
     cdef Reading reading
-    if fence(s.front.member.lease, s.front.member.applied) < 0:
+    if not is_covered(s, command, arguments, count):
         s.gauges.lease_misses.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
         return False
     if may_cache(c, command):

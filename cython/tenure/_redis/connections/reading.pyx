@@ -14,6 +14,7 @@ from tenure._redis.execute cimport execute_read
 from tenure._store.effects cimport key_find
 from tenure._store.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
 from tenure._store.node cimport Item, Root
+from tenure._store.received cimport received_time_ms
 from tenure._store.space cimport space_at
 from tenure._store.versions cimport Versions, versions_pin, versions_unpin
 
@@ -49,7 +50,8 @@ cdef Reading read_here(
     call.protocol = c.protocol
     call.reply = &c.output
     call.for_user = user_of(c)
-    done = execute_read(&call, s.front.store.versions.base, root, max(s.now_ms, <int64_t>root.time_ms))
+    cdef int64_t now_ms = max(s.now_ms, <int64_t>root.time_ms, received_time_ms(s.front.store.versions.shared))
+    done = execute_read(&call, s.front.store.versions.base, root, now_ms)
     close_root(s, slot)
     if done:                    # otherwise the leader counts them
         s.keys_found += call.found

@@ -80,6 +80,8 @@ function* factsOf(report) {
   const { memory, disk } = report;
   const usage = (text, share) => [[text, meter(share)], share > 0.9 ? "warn" : ""];
   yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
+  if ("grant_remaining_ns" in report) yield ["Reads", readsOf(report)];
+  if (report.counters?.awaited_holder) yield ["Writes", `are waiting for member ${report.counters.awaited_holder}`, "warn"];
   if (!memory) return;
   yield ["Data", ...dataOf(report)];
   if (disk) yield ["Log", [`${bytes(disk.log_bytes)} on disk`, element("span.note", ", used or reserved")]];
@@ -94,6 +96,12 @@ function* factsOf(report) {
     const when = left > 0 ? `expires in ${duration(left)}` : "has expired";
     yield ["Certificate", `${file.split("/").at(-1)} ${when}`, left < CERTIFICATE_WARNING_S ? "bad" : ""];
   }
+}
+
+function readsOf({ state, lease_remaining_ns, grant_remaining_ns }) {
+  if (lease_remaining_ns) return "from memory, under the lease";
+  if (grant_remaining_ns) return ["from memory, under a grant", element("span.note", "; writes wait for this member")];
+  return state === "leader" ? "ask a quorum" : "ask the leader";
 }
 
 function dataOf({ keys, leader, applied_index, overdue }) {

@@ -36,7 +36,7 @@ class Submissions:
         attempt_s: how long a quorum read waits before it is sent again, under a new id.
         retry_s: how long to wait before retrying after a temporary refusal.
         diagnosis: returns what keeps calls from being answered, as a suffix for an error message.
-        try_lease_read: the compiled fence.
+        try_local_read: the compiled fence.
     """
 
     def __init__(
@@ -50,7 +50,7 @@ class Submissions:
         self.diagnosis = outcomes.diagnosis
         self.attempt_s = config.election_timeout_s
         self.retry_s = config.tick_s
-        self.try_lease_read = core.fence.try_lease_read
+        self.try_local_read = core.fence.try_local_read
 
     @property
     def leader(self) -> int | None:

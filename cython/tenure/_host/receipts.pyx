@@ -1,0 +1,29 @@
+"""A member examines entries only while it asks for grants, so that the others pay nothing."""
+
+from libc.stdint cimport int64_t, uint64_t
+from libcpp.atomic cimport memory_order_release
+
+from tenure._raft.raft cimport raft_last_index
+from tenure._raft.types cimport ENTRY_NORMAL, Entry
+
+
+cdef void tell_store(Member* m, const Ready* ready, uint64_t last) noexcept nogil:
+    cdef const Entry* entry
+    cdef size_t i
+    for i in range(ready.entries.size if m.has_examined_all else 0):
+        entry = &ready.entries.data[i]
+        if entry.kind == ENTRY_NORMAL and entry.data != NULL:
+            m.machine.evaluation.examine(m.machine.self, entry.index, entry.data.bytes(), entry.data.size)
+    m.machine.evaluation.received(m.machine.self, last, m.has_examined_all)
+
+
+cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil:
+    cdef uint64_t last = raft_last_index(m.raft)
+    if not m.raft.holding.is_asking or ready.snapshot != NULL:
+        m.has_examined_all = False
+    if not m.raft.holding.is_asking or (m.has_examined_all and ready.entries.size == 0):
+        return
+    if m.machine.evaluation != NULL:
+        tell_store(m, ready, last)
+    m.has_examined_all = True
+    m.applied.received.store(<int64_t>last, memory_order_release)   # release: as in `received_publish`

@@ -1,0 +1,86 @@
+"""A follower that holds a grant is paused, a write is acknowledged, and only then reads are queued into its sockets.
+
+When it resumes, the network still holds back what the leader has sent. Its grant word is set, it has applied all that
+it has received, and only the comparison with the clock stands between the readers and a stale value.
+
+The control runs the same rounds over a build without that comparison (see `unguarded.py`) and must find stale reads.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections import Counter
+
+import pytest
+from tests.faults.clients import Connection
+from tests.faults.cluster import Cluster, judge, wait_until
+from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
+from tests.faults.unguarded import unguarded_packages
+from tests.slowness import took_less
+
+SETTINGS = {"reads": "everywhere", "io_threads": 2, "proxied": True}
+READERS = 4
+PAUSE_S = 0.4  # the longest for which a stopped holder may delay a write
+
+
+def stopped_holder_round(cluster, book, number):
+    """Returns what the reads said, by kind of reader, and how long the write took."""
+    leader, key = cluster.leader(), f"round-{number}"
+    holder = [id for id in cluster.members if id != leader][number % 2]
+    with contextlib.ExitStack() as stack:
+        writer, *readers = (
+            stack.enter_context(contextlib.closing(Connection(cluster.port(id))))
+            for id in (leader, *[holder] * READERS)
+        )
+        client = stack.enter_context(redis_client(cluster, holder))
+        assert book.run(writer, "writer", "set", key, "before")["status"] == "ok"
+        assert redis_reads(client, key, 1) == [b"before"]
+        for at, reader in enumerate(readers):
+            wait_until(
+                "a read under a grant",
+                lambda at=at, one=reader: book.run(one, f"reader-{at}", "get", key).get("how") == "lease",
+                20.0,
+            )
+
+        cluster.network.hold((leader, holder))
+        cluster.stop(holder)
+        begun = time.monotonic()
+        assert book.run(writer, "writer", "set", key, "after")["status"] == "ok"
+        took_s, call_ns = time.monotonic() - begun, time.monotonic_ns()
+        for reader in readers:
+            reader.send(op="get", key=key, mode="lease_only")
+        client.sendall(request(key))
+        cluster.resume(holder)
+        said = Counter()
+        for at, reader in enumerate(readers):
+            book.note(f"reader-{at}", "get", key, None, call_ns, answer := reader.receive())
+            said["python", answer.get("out", "refused")] += 1
+        cluster.network.let_go()
+        said["redis", replies(client, 1)[0].decode()] += 1
+    return said, took_s
+
+
+@pytest.mark.timeout(120)
+def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, seed, long):
+    rounds, said = 6 if long else 2, Counter()
+    with Cluster(tmp_path, seed=seed, **SETTINGS) as cluster:
+        for number in range(rounds):
+            more, took_s = stopped_holder_round(cluster, book, number)
+            said += more
+            print(f"the write took {took_s:.3f} s")
+            took_less(took_s, PAUSE_S)
+        assert said == {("python", "refused"): rounds * READERS, ("redis", "after"): rounds}
+        judge(cluster, book)
+
+
+@pytest.mark.long
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(600)
+def test_without_the_expiry_check_a_holder_serves_stale_reads(tmp_path, book, seed):
+    said = Counter()
+    with Cluster(tmp_path, seed=seed, packages=unguarded_packages(), **SETTINGS) as cluster:
+        for number in range(4):
+            said += stopped_holder_round(cluster, book, number)[0]
+    assert said["python", "before"], said
+    assert said["redis", "before"], said

@@ -1,0 +1,173 @@
+"""With `reads="everywhere"`, followers answer linearizable reads from their own memory, through every kind of call."""
+
+import asyncio
+import threading
+import time
+
+import pytest
+import redis
+from tests.integration.cli.processes import wait_until
+from tests.slowness import fast_enough, took_less
+
+from tenure.config import Config
+from tenure.testing import Cluster
+
+EVERYWHERE = Config(reads="everywhere")
+
+
+def quorum_reads(engine):
+    return engine.status().counters["reads"]
+
+
+def await_grant(engine):
+    wait_until(lambda: engine.lease_read() and engine.try_local_read(), "a grant")
+
+
+def followers_of(cluster):
+    leader = cluster.wait_for_leader()
+    return [id for id in cluster.engines if id != leader]
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(3, config=EVERYWHERE, redis=True) as made:
+        made.leader.set_many({"flag": b"on", "other": b"1"})
+        yield made
+
+
+def in_transaction(store):
+    with store.transaction() as transaction:
+        return transaction.get("flag")
+
+
+def in_snapshot(store):
+    with store.snapshot() as state:
+        return state.get("flag")
+
+
+def by_redis(engine):
+    with redis.Redis(*engine.redis_address.split(":")) as client:
+        return client.get("flag")
+
+
+READS = {
+    "get": lambda store, engine: store.get("flag"),
+    "get_many": lambda store, engine: store.get_many(["flag", "other"])[0],
+    "in": lambda store, engine: "flag" in store and b"on",
+    "ttl": lambda store, engine: store.ttl("flag") and b"on",
+    "items": lambda store, engine: dict(store.items("fl"))[b"flag"],
+    "snapshot": lambda store, engine: in_snapshot(store),
+    "transaction": lambda store, engine: in_transaction(store),
+    "lease_read": lambda store, engine: engine.lease_read() and engine.state_machine.get(b"flag"),
+    "asyncio": lambda store, engine: asyncio.run(store.aio.get("flag")),
+    "redis": lambda store, engine: by_redis(engine),
+}
+
+
+@pytest.mark.parametrize("name", READS)
+def test_a_follower_answers_without_asking(cluster, name):
+    id = followers_of(cluster)[0]
+    store, engine = cluster.stores[id], cluster.engines[id]
+
+    def asks_nobody():
+        before = quorum_reads(engine)
+        assert [READS[name](store, engine) for _ in range(20)] == [b"on"] * 20
+        return quorum_reads(engine) == before
+
+    wait_until(asks_nobody, "twenty reads from memory")
+
+
+def test_a_grant_does_not_say_that_a_member_leads(cluster):
+    engine = cluster.engines[followers_of(cluster)[0]]
+    await_grant(engine)
+    status = wait_until(lambda: (found := engine.status()).grant_remaining_ns and found, "a grant in the status")
+    assert (engine.try_lease_read(), status.lease_remaining_ns) == (None, 0)
+    leader = cluster.engines[cluster.wait_for_leader()]
+    wait_until(lambda: leader.status().counters["grants_given"], "the leader counts it")
+    assert leader.status().grant_remaining_ns == 0
+
+
+def test_every_member_shows_a_write_as_soon_as_it_is_acknowledged(cluster):
+    for id in followers_of(cluster):
+        await_grant(cluster.engines[id])
+    with redis.Redis(*cluster.engines[followers_of(cluster)[0]].redis_address.split(":")) as client:
+        for number in range(300):
+            cluster.stores[1 + number % 3]["counter"] = value = b"%d" % number
+            assert [store["counter"] for store in cluster.stores.values()] + [client.get("counter")] == [value] * 4
+
+
+def test_writes_to_other_keys_do_not_send_reads_to_the_leader(cluster):
+    id = followers_of(cluster)[0]
+    await_grant(cluster.engines[id])
+    store, leader = cluster.stores[id], cluster.leader
+    writer = threading.Thread(target=lambda: [leader.increment(f"busy/{number % 7}") for number in range(300)])
+    before, reads = quorum_reads(cluster.engines[id]), 0
+    writer.start()
+    while writer.is_alive():
+        assert store.get("flag") == b"on"
+        reads += 1
+        time.sleep(0.0002)
+    fast_enough(quorum_reads(cluster.engines[id]) - before < reads / 10, "the follower lost its grant")
+
+
+def test_by_default_followers_ask_the_leader():
+    with Cluster(3) as cluster:
+        engine = cluster.engines[followers_of(cluster)[0]]
+        for _ in range(30):
+            engine.lease_read()
+            time.sleep(0.01)
+        assert (engine.try_local_read(), engine.status().grant_remaining_ns) == (None, 0)
+
+
+@pytest.mark.parametrize(("graceful", "limit_s"), [(True, 0.1), (False, 0.4)])
+def test_writes_pause_at_most_once_when_a_holder_stops(graceful, limit_s):
+    with Cluster(3, config=EVERYWHERE) as cluster:
+        id, leader = followers_of(cluster)[0], cluster.leader
+        await_grant(cluster.engines[id])
+        cluster.stop(id, graceful=graceful)
+        times = [time.monotonic()]
+        for _ in range(20):
+            leader.increment("writes")
+            times.append(time.monotonic())
+        took_less(times[1] - times[0], limit_s)
+        took_less(times[-1] - times[1], 0.25)
+
+
+@pytest.mark.parametrize("how", ["transfer", "stop"])
+def test_a_leader_hands_over_while_grants_stand(how):
+    with Cluster(3, config=EVERYWHERE) as cluster:
+        former, followers = cluster.wait_for_leader(), followers_of(cluster)
+        for id in followers:
+            await_grant(cluster.engines[id])
+        begun = time.monotonic()
+        cluster.engines[former].transfer_leadership(followers[0]) if how == "transfer" else cluster.stop(former)
+        cluster.stores[followers[0]]["after"] = b"1"
+        took_less(time.monotonic() - begun, 0.7)  # no promise had to run out
+        assert cluster.stores[followers[1]]["after"] == b"1"
+        await_grant(cluster.engines[followers_of(cluster)[0]])
+
+
+def test_each_of_several_groups_has_its_grants():
+    with Cluster(3, config=EVERYWHERE, groups=3) as cluster:
+        for engine in cluster.engines.values():
+            for group in engine.groups:
+                await_grant(group)
+
+
+class Count:
+    def __init__(self):
+        self.count = 0
+
+    def apply(self, batch):
+        self.count += len(batch)
+        return [b""] * len(batch)
+
+
+def test_a_machine_in_python_is_read_under_a_grant():
+    with Cluster(3, config=EVERYWHERE, machine=Count) as cluster:
+        leader, follower = cluster.engines[cluster.wait_for_leader()], cluster.engines[followers_of(cluster)[0]]
+        for count in range(1, 30):
+            await_grant(follower)
+            leader.propose(b"one more")
+            follower.lease_read()
+            assert follower.state_machine.count == count

@@ -1,0 +1,103 @@
+"""Rule 15: under a grant, a read is answered unless an entry that is not applied yet may change its result."""
+
+from __future__ import annotations
+
+import pytest
+
+from tenure._core import clock
+from tenure._core.applied_index import AppliedIndex
+from tenure._core.fence import ClosableFence, Fence
+from tenure._core.lease import Lease
+from tenure._redis.codec import encode
+from tenure._store.host_by_hand import HostByHand
+from tenure._store.lease_reads import LeaseReads
+from tenure._store.machine import KeyValueMachine
+from tenure._store.reading import UNDECIDED
+
+KEYS = ("a", "b", "c", "list")
+
+
+class Holder(LeaseReads):
+    """A follower with a valid grant."""
+
+    def __init__(self):
+        self.grant, self.applied = Lease(), AppliedIndex()
+        self.grant.extend(clock.now_ns() + 10**13, self.grant.generation)
+        self.fence = Fence(Lease(), self.applied, self.grant)
+        machine = KeyValueMachine()
+        self.host = HostByHand(machine)
+        super().__init__(ClosableFence(self.fence), machine)
+
+    def receive(self, command, *, at_ms=0, examined=True):
+        self.host.evaluate(encode(command.encode().split()), at_ms)
+        self.host.receive(self.applied, examined=examined)
+
+    def apply(self):
+        self.applied.publish(self.host.commit())
+
+    def in_doubt(self):
+        doubts = {key for key in KEYS if self._left_ms_now(key, None) is UNDECIDED}
+        assert doubts - {"list"} == {key for key in KEYS[:3] if self._get_now(key, None, None) is UNDECIDED}
+        assert (self._get_many_now(KEYS[:3], None, None) is UNDECIDED) == bool(doubts - {"list"})
+        return doubts
+
+
+@pytest.fixture
+def holder():
+    made = Holder()
+    for command in ("MSET a 1 b 2", "RPUSH list x y"):
+        made.receive(command)
+    made.apply()
+    return made
+
+
+def test_a_grant_is_no_lease(holder):
+    assert (holder.fence.try_local_read(), holder.fence.try_lease_read()) == (2, None)
+    assert holder.get("a") == b"1"
+    holder.grant.invalidate()
+    assert (holder.fence.try_local_read(), holder.in_doubt()) == (None, set(KEYS))
+
+
+@pytest.mark.parametrize(
+    ("command", "touched"),
+    [
+        ("SET a 3", "a"),
+        ("MSET a 3 c 4", "a c"),
+        ("DEL b", "b"),
+        ("APPEND a tail", "a"),
+        ("EXPIRE a 100", "a"),
+        ("RENAME a c", "a c"),
+        ("COPY a c", "a c"),
+        ("MOVE a 1", "a"),
+        ("RPUSH list z w", "list"),
+        ("LPOP list", "list"),
+        ("SET other 1", ""),
+        ("FLUSHDB", "a b c list"),
+        ("SWAPDB 0 1", "a b c list"),
+    ],
+)
+def test_h38_only_the_keys_that_an_entry_may_touch_wait_for_it(holder, command, touched):
+    holder.receive(command)
+    assert (holder.in_doubt(), holder.fence.try_local_read()) == (set(touched.split()), None)
+    holder.apply()
+    assert (holder.in_doubt(), holder.fence.try_local_read()) == (set(), 3)
+
+
+def test_an_entry_that_was_not_examined_may_touch_any_key(holder):
+    holder.receive("SET other 1", examined=False)
+    assert holder.in_doubt() == set(KEYS)
+
+
+def test_a_read_with_max_age_never_takes_a_grant_for_a_recent_state(holder):
+    holder.receive("SET a 3")
+    assert holder._get_now("a", None, 5.0) is UNDECIDED
+
+
+def test_h47_time_in_a_received_entry_puts_an_expiry_in_doubt(holder):
+    now_ms = clock.wall_ms()
+    holder.receive("SET a 1 EX 1000", at_ms=now_ms)
+    holder.receive("SET b 1 EX 3000", at_ms=now_ms)
+    holder.apply()
+    assert holder.in_doubt() == set()
+    holder.receive("SET other 1", at_ms=now_ms + 2_000_000)  # by this machine's clock, no time has passed
+    assert holder.in_doubt() == {"a"}
