@@ -13,12 +13,14 @@ if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode
     from tenure._store import deduplication, locks, transaction, watching
     from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
+    from tenure._store.json_reads import JsonReads
     from tenure._store.lease_reads import LeaseReads
     from tenure._store.limit_shortcut import LimitShortcut, Tally
     from tenure._store.reading import UNDECIDED
 else:
     from tenure._api.codec_python import (
         UNDECIDED,
+        JsonReads,
         LeaseReads,
         LimitShortcut,
         ReplyError,
@@ -34,6 +36,7 @@ else:
 
 __all__ = [
     "UNDECIDED",
+    "JsonReads",
     "LeaseReads",
     "LimitShortcut",
     "ReplyError",

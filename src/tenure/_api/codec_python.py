@@ -7,6 +7,7 @@ Each name stands in for the compiled one that `encoding` lists, and tests compar
 from __future__ import annotations
 
 import io
+import math
 import zlib
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -46,6 +47,7 @@ class LeaseReads:
     """The base of `KeyValue`. Without a member there is no lease, so every read goes to the backend."""
 
     _get_generally: Callable[..., bytes | None]
+    _left_ms_generally: Callable[..., int | None]
 
     def __init__(self, *lease_source: object) -> None:
         pass
@@ -62,10 +64,36 @@ class LeaseReads:
         value = self._get_generally(key, timeout, max_age)
         return default if value is None else value
 
+    def exists(self, key: bytes | str, *, timeout: Duration | None = None) -> bool:
+        """Whether `key` has a value."""
+        return self._left_ms_generally(key, timeout) is not None
+
+    def __contains__(self, key: bytes | str) -> bool:
+        return self.exists(key)
+
+    def ttl(self, key: bytes | str, *, timeout: Duration | None = None) -> float | None:
+        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        left_ms = self._left_ms_generally(key, timeout)
+        return None if left_ms is None else left_ms / 1000 if left_ms >= 0 else math.inf
+
     def _get_now(self, *arguments: object) -> object:
         return UNDECIDED
 
     _get_many_now = _left_ms_now = _get_now
+
+
+class JsonReads:
+    """The base of `store.json`. `decode(key, value)` parses a value."""
+
+    def __init__(self, store: Any, decode: Callable[[bytes | str, bytes], Any]) -> None:
+        self._get, self._decode = store.get, decode
+
+    def get(
+        self, key: bytes | str, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> Any:
+        """The value of `key`, or `default` if the key does not exist."""
+        value = self._get(key, max_age=max_age, timeout=timeout)
+        return default if value is None else self._decode(key, value)
 
 
 class LimitShortcut:

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
+from tenure._api.codec import JsonReads
 from tenure._api.commands import REQUIRED, deadline_of, key_list, left_of, or_default, ttl_arguments
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Mapping
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 
     from tenure._api.commands import Key, Milliseconds
     from tenure.config import Duration
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncJsonValues", "JsonSnapshot", "JsonTransaction", "JsonValues", "from_json"]
 
 FLAGS = {b"true": True, b"false": False}  # read by every request, and parsing costs more than the read
+MAX_FAST_BYTES = 1024  # shorter text cannot reach the limits on nesting and digits, in which the parsers differ
 encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -28,12 +31,29 @@ def to_json(value: object) -> bytes:
         raise InvalidArgument(f"value: cannot be stored as JSON: {error}", field="value") from None
 
 
+@functools.cache
+def fast_decoder() -> Callable[[bytes], Any] | None:
+    """That of msgspec, if it is installed. Its older versions turn large integers into floats."""
+    try:
+        from msgspec.json import Decoder
+
+        decode = Decoder().decode
+        return decode if decode(b"%d" % (10**30 + 1)) == 10**30 + 1 else None
+    except (ImportError, ValueError):
+        return None
+
+
 def from_json(key: Key, value: bytes | None, default: Any = None) -> Any:
     """Decode the value of `key`. Returns `default` for a missing key."""
     if value is None:
         return default
     if value in FLAGS:
         return FLAGS[value]
+    if len(value) <= MAX_FAST_BYTES and (decode := fast_decoder()) is not None:
+        try:
+            return decode(value)
+        except (ValueError, RecursionError):  # `json` accepts more, such as NaN or UTF-16, and words the error
+            pass
     try:
         return json.loads(value)
     except (ValueError, RecursionError) as error:
@@ -174,14 +194,12 @@ class JsonTransaction(JsonMapping[W]):
         return value
 
 
-class JsonValues(JsonMapping[Calls]):
+class JsonValues(JsonReads, JsonMapping[Calls]):
     """The values of a store as JSON; get it as `store.json`. Each call works like the store's call of that name."""
 
-    def get(
-        self, key: Key, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
-    ) -> Any:
-        """The value of `key`, or `default` if the key does not exist."""
-        return from_json(key, self._raw.get(key, max_age=max_age, timeout=timeout), default)
+    def __init__(self, raw: Calls) -> None:
+        JsonMapping.__init__(self, raw)
+        JsonReads.__init__(self, raw, from_json)
 
     def get_many(
         self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None

@@ -1,0 +1,52 @@
+"""`store.json.get` has shortcuts for scalars and a faster parser. Its results are those of `json.loads`."""
+
+import json
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from tenure._api.json_values import JsonValues, fast_decoder
+from tenure.errors import InvalidArgument
+
+VALUES = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.floats() | st.text(st.characters()),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=2), inner, max_size=3),
+    max_leaves=6,
+)
+TEXTS = (
+    VALUES.map(lambda value: json.dumps(value).encode())
+    | st.from_regex(r"-?[0-9]{0,12}\.?[0-9]{0,12}", fullmatch=True).map(str.encode)
+    | st.text("-+.0159eE truefals[]", max_size=8).map(str.encode)
+)
+
+
+class Echo:
+    """Each key is its own value."""
+
+    def _get_now(self, key, timeout, max_age):
+        return key
+
+
+@settings(max_examples=1500, derandomize=True, deadline=None)
+@given(TEXTS)
+@example(b"-0")
+@example(b"-0.0")
+@example(b"01")
+@example(b"1e999")
+@example(b"18446744073709551617")
+@example(b'"\\ud800"')
+@example(b'"\xed\xa0\x80"')
+@example(b'{"a":1,"a":2}')
+@example(b"\xef\xbb\xbf12")
+@example("[1]".encode("utf-16"))
+@example(b"1\0")
+def test_it_agrees_with_the_standard_library(text):
+    assert fast_decoder() is not None
+    try:
+        expected = json.loads(text)
+    except ValueError:
+        with pytest.raises(InvalidArgument, match="is not JSON"):
+            JsonValues(Echo()).get(text)
+    else:
+        assert repr(JsonValues(Echo()).get(text)) == repr(expected)
