@@ -1,7 +1,7 @@
 """Requests a second of a gunicorn service (three instances, four workers each), with and without a flag read in each.
 
 Run `python benchmarks/web_service.py`; it needs gunicorn and wrk. The routes take turns, and all instances are loaded
-at once. The goal: a read with `max_age` costs at most 5 % of the requests.
+at once. The goal: with `reads="everywhere"`, a plain read costs at most 3 % of the requests.
 """
 
 from __future__ import annotations
