@@ -14,18 +14,22 @@ import tenure
 
 MISTAKES = """
 #include <pthread.h>
+#include <sched.h>
 #include <string.h>
 #include <stdlib.h>
-int number, shift = 40;
-static void *body(void *unused) { number++; return unused; }
+long number, written;
+int shift = 40;
+static void *body(void *unused) { number++; __atomic_store_n(&written, 1, __ATOMIC_RELAXED); return unused; }
 void thread(void) {
     pthread_t other;
     pthread_create(&other, 0, body, 0);
+    /* The sanitizer can miss two accesses at the same instant. A relaxed flag separates them, but they still race. */
+    while (!__atomic_load_n(&written, __ATOMIC_RELAXED)) sched_yield();
     number++;
     pthread_join(other, 0);
 }
 void heap(void) { char *memory = malloc(8); memset(memory, 0, shift); free(memory); }
-void undefined(void) { number <<= shift; }
+void undefined(void) { number = (int)number << shift; }
 """
 FLAGS = {"thread": "-fsanitize=thread", "address": "-fsanitize=address,undefined"}
 
