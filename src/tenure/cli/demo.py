@@ -76,7 +76,7 @@ def demo(seconds: float | None, fail_leader: bool, how: How, directory: Path | N
             if directory is None:
                 directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-demo-")))
             directory.mkdir(parents=True, exist_ok=True)
-            cluster = stack.enter_context(DemoCluster(directory, rate=rate))
+            cluster = stack.enter_context(DemoCluster(directory, rate=rate, config={"reads": "everywhere"}))
             show = Demo(cluster, seconds, how if fail_leader else None, plain)
             verdict = show.run()
         except DemoFailure as failure:

@@ -131,7 +131,7 @@ class DemoCluster:
 
     def _spawn(self, member: Member) -> tuple[Member, threading.Event]:
         command = [sys.executable, "-m", "tenure.cli", "serve", str(self.file), "--id", str(member.id)]
-        command += ["--until-input-ends", "--set", "reads=everywhere"]
+        command += ["--until-input-ends"]
         if self._rate is not None:
             command += ["--exercise", str(self._rate)]
         with member.log_path.open("a", encoding="utf-8") as log:
