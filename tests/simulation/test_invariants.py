@@ -11,7 +11,7 @@ import pytest
 
 from tenure.sim.coverage import MARKS, Coverage
 from tenure.sim.linearizability import Verdict, check
-from tenure.sim.profile import FAULTS, PROFILES, random_profile
+from tenure.sim.profile import FAULTS, PROFILES, random_profile, with_grants
 from tenure.sim.scenarios import JUMPING_FOLLOWER
 from tenure.sim.simulation import Simulation, StaleHistory
 
@@ -62,16 +62,18 @@ def test_nothing_is_found(name: str) -> None:
 
 
 @pytest.mark.long
-def test_nothing_is_found_in_worlds_drawn_at_random() -> None:
+@pytest.mark.parametrize("grants", [False, True])
+def test_nothing_is_found_in_worlds_drawn_at_random(grants: bool) -> None:
     coverage = Coverage()
     for seed in range(1, 81):
-        report = Simulation(seed, random_profile(seed)).run(operations=4_000)
+        profile = random_profile(seed)
+        report = Simulation(seed, with_grants(profile) if grants else profile).run(operations=4_000)
         assert report.ok, report.explain()
         coverage.add(report)
     seen = collections.Counter(coverage.counters)
     never = [fault for fault in MARKS.values() if not seen[fault]]
-    assert not never, f"never happened: {never}"
-    assert coverage.lease_read_percent > 50
+    assert never == ([] if grants else ["grant_spans", "grant_pauses"]), f"never happened: {never}"
+    assert coverage.grant_read_percent > 20 if grants else coverage.lease_read_percent > 50
 
 
 def test_worlds_drawn_at_random_differ_and_are_the_same_again() -> None:
