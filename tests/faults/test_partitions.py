@@ -264,6 +264,7 @@ def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: 
             f"{during[-1] / 1e6:.1f} ms; {len(reads)} reads by the lease; the slow one was {behind} entries behind"
         )
         assert all(one.served for one in reads), "the lease lapsed"
+        assert during[0] < DELAY_S * 1e9, "every write waited for the slow follower"
         fast_enough(behind > 0, "so little was written that the slow link kept up")
         fast_enough(during[len(during) // 2] < 2 * DELAY_S * 1e9, "writes were as slow as the slow follower")
         judge(cluster, book)
