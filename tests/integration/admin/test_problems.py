@@ -14,6 +14,7 @@ from tests.ports import free_addresses
 
 import tenure.admin
 from tenure._api import problems
+from tenure._process.background import background
 from tenure.admin.sentences import PROBLEMS
 from tenure.cli.app import app
 
@@ -39,6 +40,24 @@ def status_lines(endpoint, token=None):
 
 def test_every_kind_has_a_sentence():
     assert set(PROBLEMS) == set(problems.KINDS)
+
+
+def test_a_passing_notice_replaces_a_lasting_one_whose_removal_is_on_its_way(cluster, endpoints):
+    backend, endpoint = cluster.followers[0]._backend, endpoints[1]
+
+    def messages():
+        return [one["message"] for one in listed(endpoint, BEARER)]
+
+    def end_the_outage():
+        problems.board().remove(name := (backend, "settings_stale", b"a/"))
+        problems.board().show(name, "it was out of date", lasting=False)
+
+    problems.report(backend, "settings_stale", b"a/", "it is out of date", lasting=True)
+    until(lambda: messages() == ["it is out of date"])
+    background().post(end_the_outage)
+    until(lambda: messages() == ["it was out of date"])
+    problems.resolve(backend, "settings_stale", b"a/")
+    until(lambda: not messages())
 
 
 def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpoints):

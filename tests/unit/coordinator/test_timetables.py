@@ -39,6 +39,21 @@ def test_the_next_run(every, after, due):
     assert date_of(timetable_of(every, BERLIN)(at(after)), BERLIN).isoformat(timespec="minutes") == due
 
 
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "America/Santiago", "Pacific/Apia"])
+@pytest.mark.parametrize(
+    ("name", "pattern", "wanted"), [("@weekly", "%w", "0"), ("@monthly", "%d", "01"), ("@yearly", "%j", "001")]
+)
+def test_a_named_line_is_due_at_the_next_wanted_midnight(zone, name, pattern, wanted):
+    """Santiago changes its clocks at midnight, and Apia had no 30 December 2011."""
+    zone, midnights = zone_of(zone), [at("2011-01-02T00:00+00:00")]
+    daily, named = timetable_of("@daily", zone), timetable_of(name, zone)
+    while len(midnights) < 740:
+        midnights.append(daily(midnights[-1]))
+    due = [one for one in midnights if date_of(one, zone).strftime(pattern) == wanted]
+    for after in midnights[:370]:
+        assert named(after) == next(one for one in due if one > after)
+
+
 def test_a_zone_of_pytz_has_todays_offset():
     class Berlin(tzinfo):  # as pytz has it, until `localize` is called
         zone, localize = "Europe/Berlin", None
