@@ -1,5 +1,7 @@
 """The DynamoDB unit tests again, over the replicated store instead of the in-memory space."""
 
+from contextlib import closing
+
 import pytest
 from tests.integration.cli.processes import wait_until
 from tests.unit.dynamodb.test_batches import *  # noqa: F403
@@ -14,6 +16,7 @@ from dynamo import Database
 from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.space import StoreSpace
 from tenure.config import Config
+from tenure.testing import Cluster
 
 
 @pytest.fixture(scope="module")
@@ -46,6 +49,25 @@ def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
         lambda: not any(key.startswith(deduplication.TOKENS.start) for key in table.kept_keys()), "a token that ends"
     )
     assert table.get(p="a")
+
+
+def test_a_follower_with_a_grant_answers_consistent_reads_without_asking():
+    with Cluster(3, config=Config(reads="everywhere")) as cluster:
+        id = min(cluster.engines.keys() - {cluster.wait_for_leader()})
+        leader, follower = (Database(StoreSpace(store.coordinator)) for store in (cluster.leader, cluster.stores[id]))
+        with closing(leader), closing(follower):
+            leader.table()
+            leader.put(p="a")
+
+            def asks_nobody():
+                before = cluster.engines[id].status().counters["reads"]
+                for _ in range(20):
+                    found = follower("GetItem", TableName="things", Key={"p": {"S": "a"}}, ConsistentRead=True)
+                    assert found["Item"] == {"p": {"S": "a"}}
+                    assert follower("Scan", TableName="things", ConsistentRead=True)["Count"] == 1
+                return cluster.engines[id].status().counters["reads"] == before
+
+            wait_until(asks_nobody, "forty reads from memory")
 
 
 def clear(writer):

@@ -171,3 +171,39 @@ def test_a_machine_in_python_is_read_under_a_grant():
             leader.propose(b"one more")
             follower.lease_read()
             assert follower.state_machine.count == count
+
+
+class RaisesOnAHolder(Count):
+    """Notes what is left of its member's grant while it is rolled back."""
+
+    engine = None
+
+    def __init__(self):
+        super().__init__()
+        self.grant_left_ns = []
+
+    def apply(self, batch):
+        if self.engine is not None:
+            raise ArithmeticError("only here")
+        return super().apply(batch)
+
+    def snapshot(self):
+        return [b"%d" % self.count]
+
+    def restore(self, pieces):
+        if self.engine is not None:
+            self.grant_left_ns.append(self.engine.status().grant_remaining_ns)
+        self.count = int(b"".join(pieces))
+
+
+def test_h45_a_holder_gives_its_grant_back_before_its_machine_is_rolled_back():
+    with Cluster(3, config=EVERYWHERE, machine=RaisesOnAHolder) as cluster:
+        leader, follower = cluster.engines[cluster.wait_for_leader()], cluster.engines[followers_of(cluster)[0]]
+        leader.propose(b"applied by all")
+        await_grant(follower)
+        machine = follower.state_machine
+        machine.engine = follower
+        leader.propose(b"raises on the holder")
+        assert wait_until(lambda: machine.grant_left_ns, "the rollback")[0] == 0
+        assert follower.try_local_read() is None
+        leader.propose(b"the others go on")
