@@ -114,7 +114,7 @@ def test_a_large_value_that_arrives_slowly_is_no_silence(member, gateway, call):
     with tenure.connect([gateway.address, "127.0.0.1:1"]) as store:
         assert call(store, "get", "large") == value
         gateway.delay_s = 0
-        call(store, "set", "large", value * 8)
+        call(store, "set", "large", value * 8, timeout=60)
     assert member.pop("large") == value * 8
     assert gateway.commands.count(b"GET") == 1
 
