@@ -8,6 +8,8 @@ beginning at another member, and a reader at each member. The leader is, in turn
 - stopped (SIGTERM), and asked to hand over (`tenure transfer-leader`): the longest time in which no write was
   acknowledged, and in which no read was served under a lease.
 
+With `--reads everywhere`, a read under a follower's grant counts too.
+
 Before each turn the cluster is whole: all members follow, none is behind, and a member that was started again has
 waited out the promise that it may have made before its restart. The instants of kills do not follow the heartbeats.
 
@@ -44,13 +46,15 @@ WRITERS = 3
 LIMIT_S = 20.0
 PROMISE_S = 1.0
 AFTER_S = 0.5
+GRANT_NS = 400_000_000  # no grant outlasts its leader by so much
 
 
 class Trial:
     """A running cluster, its clients, and what is done to its leaders."""
 
-    def __init__(self, cluster: DemoCluster, seed: int) -> None:
+    def __init__(self, cluster: DemoCluster, seed: int, reads: str) -> None:
         self.cluster = cluster
+        self.grant_ns = GRANT_NS if reads == "everywhere" else 0
         self.panel = Panel(cluster)
         self.random = random.Random(seed)
         addresses = [member.redis for member in cluster.members.values()]
@@ -87,7 +91,7 @@ class Trial:
         # What the dead process had answered may still be on its way; no successor can be there so soon.
         heard_ns = now_ns() + int(MEMBER_DOWN_S * 1e9)
         write_ns = self.first_write(heard_ns)
-        read_ns, new = self.first_lease_read(heard_ns, old.id)
+        read_ns, new = self.first_lease_read(heard_ns + self.grant_ns, old.id), self.successor(old)
         own_ns = [
             self.until("every client was served", partial(one.served.first_after, heard_ns)) for one in self.writers
         ]
@@ -114,16 +118,23 @@ class Trial:
         time.sleep(0.01)  # clients served at the same moment have noted it by now
         return self.until("a write was acknowledged", first)
 
-    def first_lease_read(self, after_ns: int, not_by: int) -> tuple[int, int]:
-        def first() -> tuple[int, int] | None:
+    def first_lease_read(self, after_ns: int, not_by: int) -> int:
+        def first() -> int | None:
             found = [
-                (ns, id)
+                ns
                 for id, one in self.readers.items()
                 if id != not_by and (ns := one.served.first_after(after_ns)) is not None
             ]
             return min(found, default=None)
 
         return self.until("a read was served under a lease", first)
+
+    def successor(self, old: Member) -> int:
+        def leading() -> int | None:
+            others = (one for one in self.cluster.members.values() if one is not old)
+            return next((one.id for one in others if ask_status(one.admin)["state"] == "leader"), None)
+
+        return self.until("another member leads", leading)
 
     @staticmethod
     def until(what: str, answer: Any) -> Any:
@@ -158,7 +169,7 @@ class Trial:
         """The longest pauses around `act`, which returns the instant at which it began."""
         at_ns = act()
         took_ms = (now_ns() - at_ns) / 1e6
-        read_ns, new = self.first_lease_read(at_ns, old.id)
+        read_ns, new = self.first_lease_read(at_ns, old.id), self.successor(old)
         time.sleep(AFTER_S)
         from_ns, to_ns = at_ns - 100_000_000, read_ns + 400_000_000
         writes = [one.served.between(from_ns, to_ns) for one in self.writers]
@@ -185,12 +196,14 @@ def elected(member: Member) -> tuple[int, int]:
     return events[-1]["at_ns"], events[-1]["term"]
 
 
-def measure(turns: dict[str, int], *, seed: int, directory: Path, say: Any = print) -> dict[str, list[dict[str, Any]]]:
+def measure(
+    turns: dict[str, int], *, seed: int, directory: Path, reads: str = "lease", say: Any = print
+) -> dict[str, list[dict[str, Any]]]:
     """Every turn of every kind, in order."""
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in turns}
-    with DemoCluster(directory, rate=None) as cluster:
+    with DemoCluster(directory, rate=None, config={"reads": reads}) as cluster:
         cluster.start()
-        with Trial(cluster, seed) as trial:
+        with Trial(cluster, seed, reads) as trial:
             for kind, count in turns.items():
                 for turn in range(count):
                     one = getattr(trial, kind)()
@@ -223,6 +236,7 @@ def main() -> int:
     parser.add_argument("--stops", type=int, default=None, help="as many as kills if not given")
     parser.add_argument("--transfers", type=int, default=None, help="as many as kills if not given")
     parser.add_argument("--seed", type=int, default=1, help="for the moments and the targets")
+    parser.add_argument("--reads", choices=["lease", "everywhere"], default="lease", help="the members' setting")
     parser.add_argument("--json", type=Path, help="write every turn and the rows here")
     parser.add_argument("--directory", type=Path, help="where the members live; a temporary folder if not given")
     arguments = options.parse(parser, kills=1)
@@ -234,7 +248,7 @@ def main() -> int:
         if directory is None:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-failover-")))
         directory.mkdir(parents=True, exist_ok=True)
-        found = measure(turns, seed=arguments.seed, directory=directory)
+        found = measure(turns, seed=arguments.seed, directory=directory, reads=arguments.reads)
     rows = judge(found)
     print(f"{'':9} {'milliseconds':18} {'turns':>5} {'p50':>8} {'p99':>8} {'max':>8}  goals")
     for row in rows:
