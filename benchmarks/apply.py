@@ -1,7 +1,7 @@
 """How fast the native state machine applies what a leader has logged, and how fast keys are read from Python.
 
 Each round fills a new store with a million distinct random keys and 64-byte values, an entry each, and reads keys at
-random. The medians of the rounds count. Run `python benchmarks/apply.py`; the goal is 1.3 million entries a second.
+random. The medians of the rounds count. The reference is a `std::map` of the same keys: `python benchmarks/apply.py`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ import options
 from tenure._bench import load
 from tenure._store.machine import KeyValueMachine
 
-GOAL = 1_300_000
 KEYS, VALUE_BYTES = 1_000_000, 64
 
 
@@ -39,6 +38,8 @@ def measure(rounds: int = 5, keys: int = KEYS) -> dict[str, float]:
         machine = KeyValueMachine()
         note("new keys, entries/s", 1e9 * keys / load.apply_all(machine, new))
         assert machine.count() == keys
+        mapped_ns = load.ordered_map_ns(keys, value_bytes=VALUE_BYTES, key_space=4 * keys)
+        note("the same keys into a std::map, keys/s", 1e9 * keys / mapped_ns)
         note("entries that come singly, entries/s", 1e9 * keys / load.apply_all(KeyValueMachine(), new, singly=True))
         hot = KeyValueMachine()
         note("1000 hot keys, entries/s", 1e9 * keys / load.apply_all(hot, few))
@@ -51,8 +52,7 @@ def measure(rounds: int = 5, keys: int = KEYS) -> dict[str, float]:
 def main() -> None:
     found = measure(rounds=1, keys=25_000) if options.is_quick(__doc__) else measure()
     for name, value in found.items():
-        verdict = f"   goal {GOAL:,}: {'met' if value >= GOAL else 'MISSED'}" if name.startswith("new keys") else ""
-        print(f"{name:42} {value:12,.0f}{verdict}")
+        print(f"{name:42} {value:12,.0f}")
 
 
 if __name__ == "__main__":

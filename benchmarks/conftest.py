@@ -11,7 +11,7 @@ from tenure._bench.results import Shape
 
 CAPTION = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
-    "A lease read checks the lease, and ReadIndex asks a majority. A get does one of the two, and then reads a key.\n"
+    "A lease read checks the lease, and ReadIndex asks a majority. A get asks, or checks a lease or a grant.\n"
     "A sample is one round of pytest-benchmark: below a microsecond, the mean of many calls."
 )
 

@@ -7,6 +7,7 @@ profiling.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 
@@ -30,16 +31,16 @@ def read(label: str):
     return lambda case: READS(pytest.mark.plotted(label)(case))
 
 
-@pytest.fixture(scope="module")
-def members(tmp_path_factory):
-    """Member 1, and the processes of the others."""
-    place, cluster_id = tmp_path_factory.mktemp("members"), os.urandom(16)
+@contextlib.contextmanager
+def three_members(place, **options):
+    """Member 1, and the processes of the others. `options` are for member 1."""
+    cluster_id = os.urandom(16)
     with reserved_ports(3) as ports:
         addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
         arguments = {id: (str(place / str(id)), cluster_id, id, addresses, PAYLOAD) for id in addresses}
         others = [Remote(f"member-{id}", LiveMember, *arguments[id]) for id in (2, 3)]
         try:
-            local = LiveMember(*arguments[1])
+            local = LiveMember(*arguments[1], **options)
             try:
                 local.coordinator.kv.set(KEY, VALUE, timeout=LIMIT_S)
                 yield local, others
@@ -47,6 +48,12 @@ def members(tmp_path_factory):
                 local.close()
         finally:
             close_all(others)
+
+
+@pytest.fixture(scope="module")
+def members(tmp_path_factory):
+    with three_members(tmp_path_factory.mktemp("members")) as started:
+        yield started
 
 
 def arrange(members, *, leads: bool) -> LiveMember:
@@ -75,6 +82,14 @@ def leader(members):
 @pytest.fixture
 def follower(members):
     return arrange(members, leads=False)
+
+
+@pytest.fixture
+def holder(tmp_path):
+    with three_members(tmp_path, reads="everywhere") as started:
+        local = arrange(started, leads=False)
+        local.await_grant()
+        yield local
 
 
 @pytest.fixture(scope="module")
@@ -114,6 +129,24 @@ def test_linearizable_read_by_read_index(benchmark, leader):
 @read("get, follower")
 def test_get_on_a_follower(benchmark, follower):
     assert benchmark(follower.coordinator.kv.get, KEY) == VALUE
+
+
+@read("get, follower with a grant")
+def test_get_on_a_follower_with_a_grant(benchmark, holder):
+    assert benchmark(holder.coordinator.kv.get, KEY) == VALUE
+
+
+@READS
+def test_get_of_lmdb(benchmark, tmp_path):
+    with pytest.importorskip("lmdb").open(str(tmp_path)) as database:
+        with database.begin(write=True) as transaction:
+            transaction.put(KEY, VALUE)
+
+        def get():
+            with database.begin() as transaction:
+                return transaction.get(KEY)
+
+        assert benchmark(get) == VALUE
 
 
 @READS

@@ -45,6 +45,9 @@ from tenure._store.node cimport Key
 
 import tenure._redis.commands.strings  # no-cython-lint: the command is in the table then
 
+cdef extern from "tenure/_bench/ordered_map.hpp" namespace "tenure" nogil:
+    int64_t fill_ordered_map_ns(const char* keys, size_t count, size_t key_bytes, size_t value_bytes) noexcept
+
 READ = SUBMIT_READ
 WRITE = SUBMIT_PROPOSE
 
@@ -73,6 +76,18 @@ cdef void name_key(char* into, uint64_t number) noexcept nogil:
         number //= 10
 
 
+cdef uint64_t next_distinct(uint64_t* state, uint64_t key_space) noexcept nogil:
+    cdef uint64_t mask = 1
+    while mask < key_space:
+        mask <<= 1
+    mask -= 1
+    while True:
+        # a full-period linear congruence modulo a power of two (Hull-Dobell: odd increment, multiplier 1 mod 4)
+        state[0] = (state[0] * 6364136223846793005u + 1442695040888963407u) & mask
+        if state[0] < key_space:
+            return state[0]
+
+
 @cython.final
 cdef class Commands:
     """SET requests. With `distinct`, no two have the same key, and their order is random; else keys repeat."""
@@ -99,22 +114,11 @@ cdef class Commands:
         with nogil:
             for i in range(count):
                 # distinct: a walk with an odd step over a power of two visits every place once; places above are skipped
-                name_key(key, self.next_distinct(&state, key_space) if distinct else mix(&state) % key_space)
+                name_key(key, next_distinct(&state, key_space) if distinct else mix(&state) % key_space)
                 self.blobs[i] = request_new(2, 0, arguments, 3)
                 enough = enough and self.blobs[i] != NULL
         if not enough:
             raise MemoryError("no memory for commands")
-
-    cdef uint64_t next_distinct(self, uint64_t* state, uint64_t key_space) noexcept nogil:
-        cdef uint64_t mask = 1
-        while mask < key_space:
-            mask <<= 1
-        mask -= 1
-        while True:
-            # a full-period linear congruence modulo a power of two (Hull-Dobell: odd increment, multiplier 1 mod 4)
-            state[0] = (state[0] * 6364136223846793005u + 1442695040888963407u) & mask
-            if state[0] < key_space:
-                return state[0]
 
     def __dealloc__(self):
         cdef size_t i
@@ -408,6 +412,23 @@ def apply_all(KeyValueMachine machine not None, Commands commands not None, *, b
     if not applied:
         raise MemoryError("the machine cannot go on")
     return end_ns - begin_ns
+
+
+def ordered_map_ns(size_t count, *, uint32_t value_bytes, uint64_t key_space, uint64_t seed=1) -> int:
+    """Nanoseconds to put the keys of distinct `Commands` into a `std::map`, in the same order."""
+    cdef bytes kept = PyBytes_FromStringAndSize(NULL, count * 16)
+    cdef char* keys = kept
+    cdef size_t i
+    cdef int64_t spent_ns
+    if key_space < count:
+        raise ValueError("fewer keys than commands")
+    with nogil:
+        for i in range(count):
+            name_key(keys + 16 * i, next_distinct(&seed, key_space))
+        spent_ns = fill_ordered_map_ns(keys, count, 16, value_bytes)
+    if spent_ns < 0:
+        raise MemoryError("no memory for the map")
+    return spent_ns
 
 
 def fence_loop_ns(Fence checked not None, int64_t count) -> tuple[int, int]:

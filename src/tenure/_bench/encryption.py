@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from tenure._bench import placement
 from tenure._bench.live import LiveCluster
-from tenure._bench.results import found_in_turns
+from tenure._bench.results import found_in_turns, ratio_at_most
 from tenure._bench.timing import in_turns
 
 if TYPE_CHECKING:
@@ -52,7 +52,6 @@ def compare(
         turns = list(in_turns(rounds, LIMIT_S, partial(one_turn, secure), partial(one_turn, plain)))
     finally:
         secure.close()
-    for i, (name, unit) in enumerate(
-        (("ReadIndex p50, one core, encrypted", "us"), (f"durable writes, {callers} callers, encrypted", "writes/s"))
-    ):
-        yield found_in_turns(name, unit, [(ours[i], theirs[i]) for ours, theirs in turns], "in the clear")
+    latencies, rates = ([(ours[i], theirs[i]) for ours, theirs in turns] for i in range(2))
+    yield found_in_turns("ReadIndex p50, one core, encrypted", "us", latencies, "in the clear", goal=ratio_at_most(1.3))
+    yield found_in_turns(f"durable writes, {callers} callers, encrypted", "writes/s", rates, "in the clear")

@@ -9,10 +9,10 @@ import timeit
 from array import array
 from functools import partial
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from tenure._api import commands
-from tenure._bench import load
+from tenure._bench import lmdb_comparison, load
 from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.timing import call_ns, each_call_ns
 from tenure._store.machine import KeyValueMachine
@@ -35,6 +35,8 @@ KEY_SPACE = 100_000
 PREPARED = 4096
 START_LIMIT_S = 15.0
 
+Reads = Literal["lease", "everywhere"]
+
 
 class LiveMember:
     """One member. Lives in a process of its own; see `LiveCluster`."""
@@ -49,6 +51,7 @@ class LiveMember:
         secret_file: str | None = None,
         groups: int = 1,
         busy_poll_s: float | None = None,
+        reads: Reads = "lease",
     ) -> None:
         logging.getLogger("tenure").setLevel(logging.ERROR)  # that a leader is stopped at the end is no news here
         self.machine = KeyValueMachine()
@@ -59,7 +62,7 @@ class LiveMember:
             member_id=member_id,
             members=members,
             redis="127.0.0.1:0",
-            config=Config(secret_file=secret_file, busy_poll_s=busy_poll_s),
+            config=Config(secret_file=secret_file, busy_poll_s=busy_poll_s, reads=reads),
             groups=groups,
         )
         self.coordinator = Coordinator(self.engine)
@@ -113,6 +116,27 @@ class LiveMember:
         each = each_call_ns(partial(get, b"flag"), count)
         recent_s = timeit.repeat("get(b'flag', max_age=0.5)", globals={"get": get}, number=count, repeat=11)
         return each, median(recent_s) * 1e9 / count
+
+    def await_grant(self) -> None:
+        """Read until this follower holds a grant: its reads are what asks for one."""
+        deadline = time.monotonic() + START_LIMIT_S
+        while self.engine.try_local_read() is None:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"no grant within {START_LIMIT_S:g} s")
+            self.coordinator.kv.get(b"flag")
+
+    def set_flag(self) -> None:
+        """Write the key that the reads ask for."""
+        self.coordinator.kv.set(b"flag", b"on")
+
+    def get_ns(self, count: int) -> float:
+        """Nanoseconds of a plain read: the median of several times `count`."""
+        spent_s = timeit.repeat("get(b'flag')", globals={"get": self.coordinator.kv.get}, number=count, repeat=5)
+        return median(spent_s) * 1e9 / count
+
+    def gets_beside_lmdb(self, directory: str, rounds: int, count: int) -> list[tuple[float, float]]:
+        """See `lmdb_comparison.gets_in_turns`."""
+        return lmdb_comparison.gets_in_turns(self.coordinator.kv, directory, rounds, count)
 
     def lease_reads(self, count: int) -> array[int]:
         """Nanoseconds of each of `count` lease reads from Python."""
@@ -203,6 +227,7 @@ class LiveCluster:
         secret: bool = False,
         groups: int = 1,
         busy_poll_s: float | None = None,
+        reads: Reads = "lease",
     ) -> None:
         """Start them; with a secret they encrypt what they say to each other."""
         self.members: dict[int, Remote] = {}
@@ -213,7 +238,7 @@ class LiveCluster:
             with os.fdopen(os.open(secret_file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as stream:
                 stream.write(new_secret())
         with reserved_ports(3) as ports:
-            self._start(directory, ports, payload_bytes, secret_file, groups, busy_poll_s)
+            self._start(directory, ports, payload_bytes, secret_file, groups, busy_poll_s, reads)
 
     def _start(self, directory: Path, ports: list[int], *options: object) -> None:
         cluster_id = os.urandom(16)

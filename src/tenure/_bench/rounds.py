@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["Compared", "measure_rounds"]
 
 P50, P99 = ("p50", 0.5, 1.3, 1.6), ("p99", 0.99, 2.0, None)  # label, fraction, goal, floor
+WRITE_P50 = ("p50", 0.5, 1.25, 1.6)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +59,7 @@ def all_series(cores: Sequence[int]) -> list[Series]:
     series = [
         Series("ReadIndex", "reads", apart, "", (P50, P99)),
         Series("ReadIndex", "compiled_reads", apart, ", compiled caller", (P50, P99)),
-        Series("durable write", "writes", apart, "", (P50, P99)),
+        Series("durable write", "writes", apart, "", (WRITE_P50, P99)),
         Series("durable write", "compiled_writes", apart, ", compiled caller", (P50, P99)),
     ]
     if len(cores) > 1:

@@ -9,18 +9,19 @@ from __future__ import annotations
 import os
 import time
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench import encryption, etcd, load, redis
+from tenure._bench import encryption, etcd, lmdb_comparison, load, redis
 from tenure._bench.bare import BareCluster
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
-from tenure._bench.results import Finding, Goal, Shape, ratio_at_most
+from tenure._bench.results import Finding, Goal, Shape, found_in_turns, ratio_at_most
 from tenure._bench.rounds import measure_rounds
-from tenure._bench.timing import call_ns, summarize
+from tenure._bench.timing import call_ns, in_turns, summarize
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
@@ -178,6 +179,29 @@ def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     yield Finding("kv.get(max_age=0.5), follower", recent, "ns")
 
 
+def measure_holder(directory: Path, effort: Effort) -> Finding:
+    """Reads of a key on a follower that holds a grant, beside those on its leader."""
+    live = LiveCluster(directory, PAYLOAD_BYTES, reads="everywhere")
+    try:
+        live.on_leader("set_flag")
+        live.on_follower("await_grant")
+        sides = (partial(side, "get_ns", 1_000) for side in (live.on_follower, live.on_leader))
+        turns = list(in_turns(effort.fence_rounds, 1.0, *sides))
+    finally:
+        live.close()
+    return found_in_turns("kv.get(), follower with a grant", "ns", turns, "on its leader", goal=ratio_at_most(1.3))
+
+
+def measure_lmdb(live: LiveCluster, directory: Path, effort: Effort, report: Report) -> None:
+    """Reads of a key on the leader beside those of LMDB, where it is there."""
+    gone = lmdb_comparison.missing()
+    if gone is not None:
+        report.skipped.append(gone)
+        return
+    turns = live.on_leader("gets_beside_lmdb", str(directory), effort.fence_rounds, 1_000)
+    report.findings.append(found_in_turns("kv.get(), beside LMDB", "ns", turns, "py-lmdb"))
+
+
 def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """As many durable writes as 64 compiled callers get through."""
     live.on_leader("saturate", CALLERS, 0.1)
@@ -290,6 +314,10 @@ class Applier:
             raise RuntimeError(f"{machine.count()} keys after {entries} entries")
         return entries / spent_ns * 1e9, entries / used_ns * 1e9, grown / entries - self.KEY_BYTES - PAYLOAD_BYTES
 
+    def fill_map(self, entries: int, seed: int) -> float:
+        """Keys a second that a `std::map` takes."""
+        return entries / load.ordered_map_ns(entries, value_bytes=PAYLOAD_BYTES, key_space=4 * entries, seed=seed) * 1e9
+
     def close(self) -> None:
         """Nothing to end."""
 
@@ -299,34 +327,34 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
-def apply_once(entries: int, seed: int, *, singly: bool) -> tuple[float, float, float]:
-    """`Applier.apply` in a new process: what one run left on the heap must not serve the next."""
+def on_new_applier(method: str, *arguments: object) -> Any:
+    """Call a method of `Applier` in a new process: what one run left on the heap must not serve the next."""
     applier = Remote("applier", Applier)
     try:
-        found: tuple[float, float, float] = applier.call("apply", entries, seed, singly)
+        return applier.call(method, *arguments)
     finally:
         applier.close()
-    return found
 
 
 def measure_apply(effort: Effort) -> Iterator[Finding]:
     """The inner loop of applying, and what a key costs."""
-    rates: list[float] = []
+    rates: list[tuple[float, float]] = []
     single_rates: list[float] = []
     undisturbed: list[float] = []
     weights: list[float] = []
     for turn in range(3):
-        rate, by_processor_time, weight = apply_once(effort.apply_entries, turn + 1, singly=False)
-        single_rates.append(apply_once(effort.apply_entries, turn + 1, singly=True)[0] / 1e6)
-        rates.append(rate / 1e6)
+        rate, by_processor_time, weight = on_new_applier("apply", effort.apply_entries, turn + 1, False)
+        rates.append((rate / 1e6, on_new_applier("fill_map", effort.apply_entries, turn + 1) / 1e6))
+        single_rates.append(on_new_applier("apply", effort.apply_entries, turn + 1, True)[0] / 1e6)
         undisturbed.append(by_processor_time / 1e6)
         weights.append(weight)
-    yield Finding(
+    yield found_in_turns(
         "apply loop, native machine",
-        median(rates),
         "million/s",
-        goal=Goal("value", ">=", 1.3),
-        floor=Goal("value", ">=", 0.8),
+        rates,
+        "std::map",
+        goal=Goal("ratio", ">=", 2.0),
+        floor=Goal("ratio", ">=", 1.0),
         note=f"a backlog of {effort.apply_entries} distinct random keys, decoded from log bytes; by processor time "
         f"{median(undisturbed):.2f}, best {max(undisturbed):.2f}",
     )
@@ -376,7 +404,9 @@ def run(
             idle = measure_idle(live, effort)
             tell("lease reads", 0.28)
             measure_lease(live, effort, report)
+            measure_lmdb(live, Path(place) / "lmdb", effort, report)
             report.findings.extend(measure_follower(live, effort))
+            report.findings.append(measure_holder(Path(place) / "grants", effort))
             bare = BareCluster(Path(place), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))

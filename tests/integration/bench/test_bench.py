@@ -110,6 +110,7 @@ def test_what_is_measured(findings):
         "idle, three members",
         "transaction over one key", "a change until its watcher has it", "listing, each key", "kv.get(), live leader",
         "read through the C interface", "kv.get(), follower, p50", "kv.get(max_age=0.5), follower",
+        "kv.get(), follower with a grant", "kv.get(), beside LMDB",
     ):  # fmt: skip
         assert part in names
 
@@ -119,6 +120,11 @@ def test_a_lease_read_is_far_below_a_quorum_round_and_that_is_below_a_durable_wr
     read_us, write_us = found["ReadIndex p50"], found["durable write p50"]
     assert found["lease_read(), live leader"] / 1e3 < read_us / 20
     assert read_us < write_us * 3  # memory may stand in for a disk where this runs
+
+
+def test_a_follower_with_a_grant_does_not_ask_its_leader(findings):
+    found = {finding["name"]: finding["value"] for finding in findings}
+    assert found["kv.get(), follower with a grant"] / 1e3 < found["kv.get(), follower, p50"] / 10
 
 
 def test_writes_of_many_callers_share_a_sync(findings):

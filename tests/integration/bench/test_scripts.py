@@ -64,7 +64,7 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
 @pytest.mark.alone
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b10 passed, 2 skipped\b", printed), printed
+    assert re.search(r"\b12 passed, 2 skipped\b", printed), printed
 
 
 @pytest.mark.alone
@@ -74,6 +74,7 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     table = printed.partition("benchmark 'reads'")[2].partition("benchmark '")[0]
     saved = {one["name"]: one["stats"] for one in json.loads((tmp_path / "reads.json").read_text())["benchmarks"]}
     from_memory = ["test_lease_read", "test_get_on_the_leader", "test_get_with_max_age_on_a_follower"]
+    from_memory += ["test_get_on_a_follower_with_a_grant", "test_get_of_lmdb"]
     by_quorum = ["test_linearizable_read_by_read_index", "test_get_on_a_follower"]
     assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
     assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)

@@ -1,0 +1,37 @@
+"""Compares `get` on a leader with a read of LMDB, a local store that is also mapped into the reader's memory."""
+
+from __future__ import annotations
+
+import importlib.util
+import timeit
+from typing import TYPE_CHECKING
+
+from tenure._bench.timing import in_turns
+
+if TYPE_CHECKING:
+    from tenure.coordinator import KeyValue
+
+__all__ = ["gets_in_turns", "missing"]
+
+LIMIT_S = 2.0
+# Each read has a transaction of its own: an older one would not see the latest write.
+LMDB_GET = "with begin() as transaction: transaction.get(b'flag')"
+
+
+def missing() -> str | None:
+    """What is needed and not there."""
+    return None if importlib.util.find_spec("lmdb") else "LMDB side by side: the package lmdb is not installed"
+
+
+def gets_in_turns(store: KeyValue, directory: str, rounds: int, count: int) -> list[tuple[float, float]]:
+    """Nanoseconds of a read of the same small value from `store` and from LMDB, for each turn."""
+    import lmdb
+
+    with lmdb.open(directory) as database:
+        with database.begin(write=True) as transaction:
+            transaction.put(b"flag", b"on")
+        store.set(b"flag", b"on")
+        ours = timeit.Timer("get(b'flag')", globals={"get": store.get})
+        theirs = timeit.Timer(LMDB_GET, globals={"begin": database.begin})
+        turns = in_turns(rounds, LIMIT_S, lambda: ours.timeit(count), lambda: theirs.timeit(count))
+        return [(ours_s * 1e9 / count, theirs_s * 1e9 / count) for ours_s, theirs_s in turns]
