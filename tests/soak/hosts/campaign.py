@@ -40,12 +40,12 @@ CONNECTED = "connected"
 class Campaign:
     """One run."""
 
-    def __init__(self, folder: Path, stack: contextlib.ExitStack, *, seconds: float, seed: int) -> None:
+    def __init__(self, folder: Path, stack: contextlib.ExitStack, *, seconds: float, seed: int, reads: str) -> None:
         self.folder = folder
         self.source = random.Random(seed)
         self.result = Result(seed)
         self.over = threading.Event()
-        self.common = {"seed": seed, "lifetime_s": int(seconds) + 300}
+        self.common = {"seed": seed, "lifetime_s": int(seconds) + 300, "reads": reads}
         ports = free_ports(9)
         addresses = [f"127.0.0.1:{port}" for port in ports]
         self.machines = []
@@ -182,8 +182,8 @@ class Campaign:
         self.result.wrong = [one for one in (wrong_with(history), judge_holdings(holdings), raised) if one is not None]
 
 
-def run(folder: Path, *, operations: int, rounds: int, seconds: float, seed: int) -> Result:
+def run(folder: Path, *, operations: int, rounds: int, seconds: float, seed: int, reads: str = "lease") -> Result:
     """Run until this many operations are answered and each fault has come `rounds` times, or for `seconds`."""
     with contextlib.ExitStack() as stack:
-        campaign = Campaign(folder, stack, seconds=seconds, seed=seed)
+        campaign = Campaign(folder, stack, seconds=seconds, seed=seed, reads=reads)
         return campaign.run(operations=operations, rounds=rounds, seconds=seconds)

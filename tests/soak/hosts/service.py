@@ -129,7 +129,7 @@ def open_shared(given: dict[str, Any]) -> Any:
         members=dict(enumerate(given["members"], 1)),
         redis=given["redis"],
         admin=given["admin"],
-        config=tenure.Config(**CONFIG),
+        config=tenure.Config(**CONFIG, reads=given["reads"]),
     )
 
 
