@@ -1,5 +1,6 @@
 """`store.json.get` has shortcuts for scalars and a faster parser. Its results are those of `json.loads`."""
 
+import importlib.util
 import json
 
 import pytest
@@ -42,7 +43,7 @@ class Echo:
 @example("[1]".encode("utf-16"))
 @example(b"1\0")
 def test_it_agrees_with_the_standard_library(text):
-    assert fast_decoder() is not None
+    assert (fast_decoder() is None) == (importlib.util.find_spec("msgspec") is None)
     try:
         expected = json.loads(text)
     except ValueError:
