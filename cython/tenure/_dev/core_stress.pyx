@@ -29,6 +29,7 @@ cdef extern from *:
     #include <pthread.h>
     #include <sched.h>
     #include <signal.h>
+    #include <unistd.h>
     #include "tenure/_core/lease.hpp"
     #include "tenure/_core/wakeup.hpp"
 
@@ -45,10 +46,10 @@ cdef extern from *:
         pthread_sigmask(SIG_SETMASK, nullptr, &mask);
         for (int s = 1; s < 32; s++)
             if (s != SIGKILL && s != SIGSTOP && !sigismember(&mask, s)) facts->unblocked++;
-        for (int tries = 0; tries < 1000; tries++) {  // the starter names the thread after it started
+        for (int tries = 0; tries < 10000; tries++) {  // the starter names the thread after it started
             pthread_getname_np(pthread_self(), facts->name, sizeof(facts->name));
             if (facts->name[0] == 's') break;
-            sched_yield();
+            usleep(1000);
         }
         pthread_attr_t attributes;
         if (pthread_getattr_np(pthread_self(), &attributes) == 0) {
