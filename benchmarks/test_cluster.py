@@ -131,7 +131,7 @@ def test_get_on_a_follower(benchmark, follower):
     assert benchmark(follower.coordinator.kv.get, KEY) == VALUE
 
 
-@read("get, follower with a grant")
+@read("get, grant")
 def test_get_on_a_follower_with_a_grant(benchmark, holder):
     assert benchmark(holder.coordinator.kv.get, KEY) == VALUE
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MissingMatplotlib", "write_html", "write_png"]
 
-COLOURS = ("#0f766e", "#4f46e5", "#c2410c", "#a21caf", "#0369a1")
+COLOURS = ("#0f766e", "#4f46e5", "#c2410c", "#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
