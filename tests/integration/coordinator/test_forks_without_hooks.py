@@ -33,7 +33,7 @@ def forked(work, end=os._exit):
     Beside another thread, the C library's fork can leave the GIL itself broken. `os.fork` mends that, and runs no hook
     of tenure's here either.
     """
-    child = ctypes.PyDLL(None).fork() if threading.active_count() == 1 else os.fork()
+    child = ctypes.PyDLL(None).fork() if len(sys._current_frames()) == 1 else os.fork()
     if child == 0:
         signal.alarm(40)
         try:
