@@ -18,8 +18,8 @@ from tenure.sim.shrinking import shrink, signature
 from tenure.sim.text import BadScenario, outcome, read_world, render
 
 KEPT = find_files([Path(__file__).parent / "scenarios"])
-# Where the network loses much, or reads ask a quorum, it takes many steps.
-STUBBORN = {"H03", "H14", "H22", "H23", "H27"}
+# Where the network loses much, reads ask a quorum, or followers renew grants, it takes many steps.
+STUBBORN = {"H03", "H14", "H22", "H23", "H27", "H37", "H39", "H43", "H46"}
 SMALL = 30  # decisions
 STEPS = 2_000
 
