@@ -1,0 +1,71 @@
+"""An instance's two clocks, and its estimate of the group's time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from .rows import Reading, Row
+from .rules import DRIFT, RECENT, STEP
+
+if TYPE_CHECKING:
+    from .world import World
+
+
+class Instant(NamedTuple):
+    """A reading of both clocks."""
+
+    lease: float
+    wall: float
+
+
+class Clocks:
+    """The lease clock drifts, and may stop while the instance is frozen. The wall clock is true."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._rate = world.random.choice((1 - DRIFT, 1 + DRIFT))
+        self.stopped_for = 0.0
+
+    def now(self) -> Instant:
+        return Instant((self._world.now - self.stopped_for) * self._rate, self._world.now)
+
+    def waited(self, since: Instant) -> float:
+        return self.now().lease - since.lease
+
+    def age(self, since: Instant) -> float:
+        """The wall clock is read as slow as the lease clock may be, so that it cannot hide a missing margin."""
+        by_wall = (self._world.now - since.wall) * (1 - DRIFT) if self._world.on("age_by_wall") else 0.0
+        return max(self.waited(since), by_wall)
+
+
+class GroupTime:
+    """What the replies tell an instance of the group's time. It errs on the early side."""
+
+    def __init__(self, world: World, clocks: Clocks) -> None:
+        self._on, self._clocks = world.on, clocks
+        self._arrived: Instant | None = None
+        self._last_skew = 0.0  # of the copy's last row, at the last reply
+        self.reading = Reading()
+        self.skew = 0.0  # for the next row
+
+    def is_recent(self) -> bool:
+        return self._arrived is not None and self._clocks.age(self._arrived) < RECENT
+
+    def estimate(self) -> float:
+        assert self._arrived is not None
+        return self.reading.database - self.skew + self._clocks.waited(self._arrived) / (1 + DRIFT)
+
+    def learn(self, clock: float, sent: Instant, last: Row) -> None:
+        """The statement that left at `sent` has read `clock`, and found that `last` ends the log."""
+        is_running = self.is_recent() and last.skew == self._last_skew
+        before, skew = (self.reading, self.skew) if is_running else (last.reading, last.skew)
+        step = (clock - before.database) - max(0.0, sent.wall - before.wall)
+        if step > STEP and self._on("step" if is_running else "step_when_new"):
+            skew += step
+        if step < -STEP and is_running and not self._on("never_catch_up"):
+            skew += step
+        elif self._on("never_catch_up"):
+            skew = max(skew, last.skew)
+        self.skew = min(skew, clock - last.time)  # the group's time never goes back
+        self._arrived, self._last_skew = self._clocks.now(), last.skew
+        self.reading = Reading(clock, self._arrived.wall)

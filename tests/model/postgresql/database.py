@@ -1,0 +1,64 @@
+"""PostgreSQL, as far as the rules rely on it: a statement is atomic, and the primary key picks the winner."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from .rows import Identity, Post, Reading, Reply, Row, Statement
+from .rules import POST
+
+if TYPE_CHECKING:
+    from .world import World
+
+
+class Database:
+    """The primary, whichever server that is now."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.identity = Identity()
+        self.clock_offset = 1e9
+        self.log = [Row(skew=self.clock_offset, reading=Reading(self.clock_offset))]
+        self._posts: list[tuple[float, Post]] = []
+
+    def clock(self) -> float:
+        return self.world.now + self.clock_offset
+
+    def execute(self, statement: Statement) -> Reply:
+        on, row, clock = self.world.on, statement.row, self.clock()
+        place = statement.last.n - self.log[0].n
+        known = statement.identity == self.identity
+        found = 0 <= place < len(self.log) and (self.log[place].hash == statement.last.hash or not on("hash"))
+        is_free = place == len(self.log) - 1 if found else place < -1 and not on("predecessor")
+        mistimed = False
+        if row is not None and known and is_free:
+            lag = clock - row.skew - row.time
+            mistimed = lag < 0 or (lag > row.slack and on("slack"))
+            if not mistimed:
+                self._append(row)
+        rows = tuple(self.log[place + 1 :]) if found else None
+        if rows is not None and known and self.log[-1] is not row:
+            self._posts += [(clock + POST, post) for post in statement.posts if rows or mistimed or post.waits]
+        self._posts = [(until, post) for until, post in self._posts if until > clock]
+        posts = tuple(post for _, post in self._posts)
+        return Reply(rows, self.world.random.choice(self.log), posts, self.identity, clock, mistimed)
+
+    def _append(self, row: Row) -> None:
+        self.world.judge.committed(row, self.log[-1])
+        self.log.append(row)
+        answered = dict(row.answers)
+        self._posts = [(until, post) for until, post in self._posts if post.id not in answered]
+
+    def cut(self, kept: int) -> None:
+        del self.log[:-kept]
+
+    def restart(self) -> None:
+        """The table of posts is unlogged, so they are gone."""
+        self.identity = self.identity._replace(start=self.identity.start + 1)
+        self._posts = []
+
+    def fail_over(self, lost: int) -> None:
+        self.restart()
+        self.identity = self.identity._replace(timeline=self.identity.timeline + 1)
+        for _ in range(min(lost, len(self.log) - 1)):
+            self.world.judge.lost(self.log.pop())

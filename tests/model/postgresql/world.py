@@ -1,0 +1,129 @@
+"""One schedule: three instances and a database, with callers and faults that the seed chooses."""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import random
+from functools import partial
+from typing import TYPE_CHECKING
+
+from .database import Database
+from .instance import Instance
+from .judge import Fault, Judge
+from .rows import Kind, Statement
+from .rules import MAX_SLACK, TTL
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+LENGTH = 30.0
+STEPS = (0.2, 0.4, 1.0, 2 * TTL, 3600.0)
+BETWEEN_STEPS = 2 * TTL + MAX_SLACK  # the margin covers one unnoticed step in the life of a lock
+
+
+class World:
+    """Each seed leaves out most kinds of faults, so that the others have time to meet."""
+
+    def __init__(self, seed: int, off: str | None = None) -> None:
+        self.random = random.Random(seed)
+        self.now = 0.0
+        self.judge = Judge()
+        self.new_id = partial(next, itertools.count(1))
+        self._off = off
+        self._events: list[tuple[float, int, Instance | None, Callable[[], None]]] = []
+        self._order = itertools.count()
+        self._stepped_at = -BETWEEN_STEPS
+        pick = self.random.choice
+        self._loss, self._lateness = pick((0, 0, 0.05, 0.2)), pick((0, 0.02, 0.1, 0.25))
+        self.database = Database(self)
+        self.instances = [Instance(self) for _ in range(3)]
+        for place in range(3):
+            self._repeat(pick((0.03, 0.2, 3)), partial(self._call, place, Instance.read))
+            self._repeat(pick((0.3, 3, 20)), partial(self._call, place, self._write))
+            self._repeat(pick((0.05, 0.05, 3, 100)), partial(self._call, place, Instance.use_lock))
+        for fault in (self._freeze, self._replace, self._cut, self.database.restart, self._fail_over, self._step):
+            if self.random.random() < 0.4:
+                self._repeat(pick((1, 5)), fault)
+
+    def on(self, rule: str) -> bool:
+        return rule != self._off
+
+    def run(self) -> Judge:
+        """Raises `Fault`."""
+        while self.now < LENGTH:
+            self.now, _, instance, event = heapq.heappop(self._events)
+            self.judge.now = self.now
+            if instance is not None and instance.frozen_until > self.now:
+                self.later(instance.frozen_until - self.now + 1e-6, instance, event)
+            elif instance is None or instance in self.instances:
+                event()
+        return self.judge
+
+    def later(self, delay: float, instance: Instance | None, event: Callable[[], None]) -> None:
+        """An instance's event waits while it is frozen, and is dropped once it has died."""
+        heapq.heappush(self._events, (self.now + delay, next(self._order), instance, event))
+
+    def _repeat(self, mean: float, event: Callable[[], None]) -> None:
+        def again() -> None:
+            event()
+            self._repeat(mean, event)
+
+        self.later(self.random.expovariate(1 / mean), None, again)
+
+    # ---- the network
+
+    def transmit(self, instance: Instance, statement: Statement) -> None:
+        def arrive() -> None:
+            reply = self.database.execute(statement)
+            if self.random.random() >= self._loss:
+                self.later(self._delay(), instance, partial(instance.receive, statement, reply))
+
+        if self.random.random() >= self._loss:
+            self.later(self._delay(), None, arrive)
+        self.later(self.random.choice((0.2, 1.0, 4.0)), instance, partial(instance.give_up, statement))
+
+    def _delay(self) -> float:
+        is_late = self.random.random() < self._lateness
+        return self.random.uniform(0.001, self.random.choice((0.4, 1.5, 5.0)) if is_late else 0.02)
+
+    # ---- callers and faults
+
+    def _call(self, place: int, call: Callable[[Instance], None]) -> None:
+        if self.instances[place].frozen_until <= self.now:
+            call(self.instances[place])
+
+    def _write(self, instance: Instance) -> None:
+        instance.request(self.random.choice((Kind.SET, Kind.SET_WITH_TTL, Kind.SET_IF_EVEN, Kind.SET_IF_EVEN)))
+
+    def _freeze(self) -> None:
+        instance, length = self.random.choice(self.instances), self.random.uniform(0, 3 * TTL)
+        if instance.frozen_until <= self.now:
+            instance.frozen_until = self.now + length
+            instance.clocks.stopped_for += self.random.choice((0, length))
+
+    def _replace(self) -> None:
+        self.instances[self.random.randrange(3)] = Instance(self)
+
+    def _cut(self) -> None:
+        self.database.cut(kept=self.random.choice((1, 2, 5)))
+
+    def _fail_over(self) -> None:
+        self.database.fail_over(lost=self.random.choice((0, 1, 2, 5, 20)))
+
+    def _step(self) -> None:
+        if self.now - self._stepped_at >= BETWEEN_STEPS:
+            self._stepped_at = self.now
+            step = self.random.choice(STEPS) * self.random.choice((-1, 1))
+            self.judge.seen["steps back" if step < 0 else "steps forward"] += 1
+            self.database.clock_offset += step
+
+
+def first_fault(seeds: Iterable[int], off: str | None = None) -> tuple[int, Fault] | None:
+    """The first seed whose schedule breaks a promise, with the rule `off` switched off."""
+    for seed in seeds:
+        try:
+            World(seed, off).run()
+        except Fault as fault:
+            return seed, fault
+    return None
