@@ -20,7 +20,7 @@ import pytest
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-SHARED = ("redis-server", "multiprocessing.resource_tracker")
+SHARED = ("redis-server", "multiprocessing.resource_tracker", "tenure-tests-shared")
 GRACE_S = 5.0  # time for a process to exit by itself
 
 

@@ -5,6 +5,8 @@ and the applied index into the store's memory, and tells the store what attached
 
 The copy of the lease is extended at the end of a pass, so it may lag. It is never cleared late: Raft clears it as a dependent,
 together with the member's own word. Raft itself extends and clears the copy of a grant.
+
+A store that has a `Driver` instead of a host exports no lease. The driver's thread calls `begin`, `tend` and `end`.
 """
 
 import os
@@ -25,7 +27,7 @@ from posix.stat cimport fchmod
 from posix.unistd cimport close, ftruncate
 
 from tenure._core.applied_index cimport applied_load
-from tenure._core.clock cimport clock_now_ns
+from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_extend, lease_generation, lease_invalidate
 from tenure._core.vec cimport Vec
 from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
@@ -87,7 +89,8 @@ cdef struct Export:
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
     # The loop's:
-    Member* member
+    bint is_open
+    Member* member              # null with a driver
     Attachment* attachments
     bint guarded                # the kernel will mark the alive word; without that no lease is exported
     int64_t now_ns              # at the beginning of this pass; 0 before the first
@@ -225,6 +228,12 @@ cdef void announce_end(Export* x) noexcept nogil:
         wake_sleepers(x)
 
 
+cdef void export_begin(Export* x) noexcept nogil:
+    x.is_open = True
+    x.store.versions.exporter = x
+    x.store.versions.pinned_elsewhere = pinned_by_attachments
+
+
 cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Export* x = <Export*>self
     if x.now_ns == 0:
@@ -278,7 +287,7 @@ cdef void export_close(void* self) noexcept nogil:
     """A8: processes may go on reading, so their holds stay and nothing more is freed."""
     cdef Export* x = <Export*>self
     announce_end(x)
-    if x.member != NULL:
+    if x.is_open:
         x.store.versions.pinned_elsewhere = everything_pinned
         # `let_go` is not called any more, and a forked child may map another store over AddressSanitizer's marks.
         block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
@@ -338,7 +347,7 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
     cdef Export* x = <Export*>export
     cdef Attachment* a
     cdef int failure
-    if x.member == NULL or not is_alive(x.words):
+    if not x.is_open or not is_alive(x.words):
         return ESRCH
     a = <Attachment*>calloc(1, sizeof(Attachment))
     if a == NULL:
@@ -421,13 +430,12 @@ cdef class Exporter(FrontEnd):
 
     cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
         cdef Export* x = self.x
-        if place.member.machine.self != <void*>x.store or x.member != NULL:
+        if place.member.machine.self != <void*>x.store or x.is_open:
             raise ValueError("an exporter is opened once, by the host of its machine")
         if not lease_add_dependent(place.member.raft, &x.words.lease):
             raise MemoryError("no memory to share the lease")
         x.member = place.member
-        x.store.versions.exporter = x
-        x.store.versions.pinned_elsewhere = pinned_by_attachments
+        export_begin(x)
         x.holders.fetch_add(1, memory_order_relaxed)            # relaxed: this object holds it already
         FrontEnd.open(self, place, calls)
         calls.self = x
@@ -439,6 +447,23 @@ cdef class Exporter(FrontEnd):
         calls.free = export_release
         calls.let_go = export_let_go
         return 0
+
+    def begin(self) -> None:
+        """Export the machine of a driver."""
+        export_begin(self.x)
+
+    def tend(self, int64_t index) -> None:
+        """The driver has applied `index`. Wake those that wait for it, and drop processes that have gone."""
+        self.x.now_ns = clock_monotonic_ns()
+        if index != self.x.announced:
+            self.x.announced = index
+            publish_applied(self.x, index)
+            wake_sleepers(self.x)
+        export_tick(self.x, self.x.now_ns)
+
+    def end(self) -> None:
+        """The driver has stopped."""
+        export_close(self.x)
 
     def admit(self) -> tuple:
         """The two descriptors for one `Reader`. The caller sends them to its process and then closes them. Any thread.

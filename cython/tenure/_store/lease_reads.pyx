@@ -18,6 +18,8 @@ keys alone (rule 15).
 A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
 
     fresh_ns (acquire) -> clock -> comparison -> state
+
+A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides for it.
 """
 
 cimport cython
@@ -27,6 +29,8 @@ from tenure._core.fence cimport ClosableFence, Cover, cover_unless_closed, is_wh
 from tenure._core.read_source cimport ReadHandle, ReadSource
 from tenure._store.age cimport age_s, at_most_s
 from tenure._store.attached cimport Reader, reader_cover
+from tenure._store.copy_reads cimport CopyCell, CopyReader, age_for, copy_covers, current_of
+from tenure._store.freshness cimport at_most_real_s
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
 from tenure._store.native_reads cimport point_at_reader
@@ -51,6 +55,57 @@ cdef bint is_usual(object timeout) noexcept:
 
 cdef inline bint may_read(View view, Cover cover, object key, Key* name) except -1:
     return view is not None and reads_key(key, name) and covers_key(view.shared, cover, name[0])
+
+
+cdef inline CopyReader usable_copy(CopyCell cell, object timeout, object max_age, double* limit_s):
+    cdef CopyReader reader = current_of(cell)
+    if reader is None or not is_ours(reader.view) or not is_usual(timeout) or not is_usual(max_age):
+        return None
+    limit_s[0] = 0 if max_age is None else <double>max_age
+    return reader if limit_s[0] >= 0 else None
+
+
+cdef inline bint may_read_copy(CopyReader reader, double limit_s, object key, Key* name) except -1:
+    return reader is not None and reads_key(key, name) and copy_covers(reader.freshness, reader.use, name[0], limit_s)
+
+
+cdef object look_in_copy(CopyCell cell, object key, object timeout, object max_age):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, max_age, &limit_s)
+    return view_get(reader.view, 0, name, False) if may_read_copy(reader, limit_s, key, &name) else UNDECIDED
+
+
+cdef object many_in_copy(CopyCell cell, object keys, object timeout, object max_age):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, max_age, &limit_s)
+    if reader is None or (type(keys) is not list and type(keys) is not tuple):
+        return UNDECIDED
+    cdef tuple wanted = tuple(keys)     # a private copy
+    for key in wanted:
+        if not may_read_copy(reader, limit_s, key, &name):
+            return UNDECIDED
+    return view_get_many(reader.view, 0, wanted, False)
+
+
+cdef object left_ms_in_copy(CopyCell cell, object key, object timeout):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, None, &limit_s)
+    return view_ttl_ms(reader.view, 0, name, False) if may_read_copy(reader, limit_s, key, &name) else UNDECIDED
+
+
+cdef object hold_copy(CopyCell cell, double max_age):
+    cdef CopyReader reader = current_of(cell)
+    if reader is None or not is_ours(reader.view) or not max_age > 0:
+        return UNDECIDED
+    cdef double age = age_for(reader.freshness, reader.use, max_age)
+    if not age < max_age:
+        return UNDECIDED
+    state = Snapshot(reader.view)
+    age = max(age, at_most_real_s(state.overdue_ms() * 1000000))
+    return (state, age) if age < max_age else UNDECIDED
 
 
 @cython.final
@@ -87,14 +142,17 @@ cdef class LeaseReads:
     cdef ClosableFence fence        # with `view`, in the member's own process
     cdef View view
     cdef ReaderCell cell            # in an attached process
+    cdef CopyCell copy              # over PostgreSQL
 
     def __init__(self, ClosableFence fence, machine):
-        """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell`."""
+        """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell` or a `CopyCell`."""
         if fence is not None:
             self.view = (<KeyValueMachine?>machine).view
             self.fence = fence
         elif isinstance(machine, ReaderCell):
             self.cell = machine
+        elif isinstance(machine, CopyCell):
+            self.copy = machine
 
     def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
         """Read from the member that follows a failed one, whose fence never holds again."""
@@ -151,6 +209,8 @@ cdef class LeaseReads:
         return self.fenced_view(timeout, cover)
 
     cdef inline object look_now(self, key, timeout, max_age):
+        if self.copy is not None:
+            return look_in_copy(self.copy, key, timeout, max_age)
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(timeout, max_age, &cover)
@@ -169,6 +229,8 @@ cdef class LeaseReads:
 
     def _get_many_now(self, keys, timeout, max_age):
         """The values of several keys at one instant."""
+        if self.copy is not None:
+            return many_in_copy(self.copy, keys, timeout, max_age)
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(timeout, max_age, &cover)
@@ -185,10 +247,14 @@ cdef class LeaseReads:
         """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
         if self.fence is not None and self.fence.read_handle is not None:
             return self.fence.read_handle
+        if self.copy is not None:
+            return ReadHandle(self.copy.source)
         return ReadHandle(ReadSource() if self.cell is None else self.cell.source)
 
     def _hold_now(self, double max_age):
         """The newest state and its age, if that is below `max_age`."""
+        if self.copy is not None:
+            return hold_copy(self.copy, max_age)
         cdef View view = self.open_view()
         cdef Cover cover = Cover(-1, 0)
         cdef double age
@@ -228,6 +294,8 @@ cdef class LeaseReads:
         return self._left_ms_generally(key, timeout) if found is UNDECIDED else found
 
     cdef inline object left_ms_now(self, key, timeout):
+        if self.copy is not None:
+            return left_ms_in_copy(self.copy, key, timeout)
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.fenced_view(timeout, &cover)

@@ -15,7 +15,7 @@ from tenure._store.age cimport age_s
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
-from tenure._store.node cimport Item, Key, Root
+from tenure._store.node cimport Item, Root
 from tenure._store.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
 from tenure._store.received cimport covers_key
 from tenure._store.space cimport space_at
@@ -62,18 +62,23 @@ cdef inline int64_t copy_value(
 cdef int64_t get(
         const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
-    cdef Slots* slots = (<View>target.view).slots
     cdef const Shared* shared = (<View>target.view).shared
     cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
     if not (is_recent(target, max_age_ns) or covers_key(shared, target_cover(target), name)):
         return TENURE_ASK
+    return read_newest(target.view, name, buffer, capacity)
+
+
+cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil:
+    cdef Slots* slots = (<View>view).slots
+    cdef const Shared* shared = (<View>view).shared
     cdef int32_t number = slots_try_take(slots, shared)
     if number < 0:
         return TENURE_ASK
     cdef ReaderSlot* pin = &slots.readers[number]
-    cdef int64_t size = copy_value((<View>target.view).base, shared, pin, name, buffer, capacity)
+    cdef int64_t size = copy_value((<View>view).base, shared, pin, key, buffer, capacity)
     if not slot_is_intact(pin):
         size = TENURE_ASK
     pin.version.store(NO_VERSION, memory_order_release)         # release: the reads happen before the slot is freed

@@ -2,16 +2,12 @@
 
 cimport cython
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
-from libc.string cimport memset
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._core.vec cimport Vec
-from tenure._store.dump cimport (
-    DUMP_END, DUMP_MORE, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free, load_new,
-)
+from tenure._store.dump cimport load_adopt
 from tenure._store.effects cimport (
     copy_key, drop_element, drop_key, effects_check, end_of, flush_database, move_date, move_key, put_element, put_message,
     put_string, set_end, splice_string, swap_databases,
@@ -19,6 +15,7 @@ from tenure._store.effects cimport (
 from tenure._store.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.store cimport (
     Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
     store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_undo,
@@ -55,46 +52,6 @@ cdef object shown(const char* base, const Item* item):
         pairs.append((bytes_of(element.key), bytes_of(element.value)))
         walk_next(&w)
     return pairs
-
-
-@cython.final
-cdef class DumpByHand:
-    """Reads a committed state in pieces, on one thread, while the store keeps changing."""
-    cdef Store* store
-    cdef Dump* dump
-    cdef size_t goal_bytes
-    cdef bint over
-
-    cdef int open(self, Store* store, size_t goal_bytes) except -1:
-        self.dump = dump_new(store.versions)
-        if self.dump == NULL:
-            raise MemoryError("no memory for a dump")
-        self.store = store_retain(store)
-        self.goal_bytes = goal_bytes
-        return 0
-
-    def __dealloc__(self):
-        dump_free(self.dump)
-        store_release(self.store)
-
-    def __iter__(self):
-        return self
-
-    def __next__(self):
-        cdef Vec[char] out
-        cdef int code
-        if self.over:
-            raise StopIteration
-        memset(&out, 0, sizeof(out))
-        with nogil:
-            code = dump_read(self.dump, &out, self.goal_bytes)
-        try:
-            if code != DUMP_MORE and code != DUMP_END:
-                raise MemoryError("no memory for a dump")
-            self.over = code == DUMP_END
-            return out.data[:out.size]
-        finally:
-            out.release()
 
 
 @cython.final
@@ -232,26 +189,17 @@ cdef class StoreByHand:
         """Free what was dropped as a whole, in steps; whether more is left."""
         return versions_tidy(self.store.versions, limit)
 
-    def dump(self, size_t goal_bytes=65536) -> DumpByHand:
+    def dump(self, size_t goal_bytes=65536) -> Pieces:
         """The committed state as it is now."""
-        dump = DumpByHand()
-        dump.open(self.store, goal_bytes)
-        return dump
+        return pieces_of(self.store, goal_bytes)
 
     def load(self, pieces) -> None:
         """Load a dump. Raises ValueError if it is invalid."""
-        cdef Load* load = load_new(self.store.versions)
-        if load == NULL:
-            raise MemoryError("no memory for a load")
-        try:
-            for piece in pieces:
-                if load_feed(load, <bytes?>piece, <size_t>len(piece)) != DUMP_MORE:
-                    raise ValueError("not a dump")
-            if load_end(load) != DUMP_MORE:
-                raise ValueError("not a whole dump")
-            self.check(load_adopt(load, self.store.versions))
-        finally:
-            load_free(load)
+        cdef Loading loading = loading_into(self.store)
+        for piece in pieces:
+            loading.feed(piece)
+        loading.end()
+        self.check(load_adopt(loading.load, self.store.versions))
 
     cdef dict all_of(self, const Root* root):
         cdef Cursor c

@@ -34,10 +34,14 @@ class Backend(ABC):
     Attributes:
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
         may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
+        clock_may_stop: whether its processes run where a freeze can stop the lease clock. The wall clock then counts, too.
+        write_pause_s: between two writes that nobody waits for, where each one costs all processes something.
     """
 
     lease_source: tuple[Any, Any] = (None, None)
     may_block_a_loop = False
+    clock_may_stop = False
+    write_pause_s = 0.0
 
     @abstractmethod
     def check(self) -> None:
@@ -121,6 +125,10 @@ class Backend(ABC):
 
         It also points `lease_source` at that replica.
         """
+        return None
+
+    def leased_view(self, prefix: bytes) -> View | None:
+        """Return the replica if a lease of a prefix covers all keys that begin with `prefix`, at this instant."""
         return None
 
     def notices(self) -> Mapping[str, str]:

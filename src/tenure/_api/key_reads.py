@@ -10,7 +10,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._api import reads
-from tenure._api.commands import deadline_of, left_of
+from tenure._api.codec import pin
+from tenure._api.commands import deadline_of, key_bytes, left_of
 from tenure._api.snapshots import Snapshot
 from tenure._api.views import ReadView
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._api.backend import Backend
+    from tenure._api.commands import Key
     from tenure._api.groups import Groups
     from tenure._api.reads import Read
     from tenure.config import Duration
@@ -108,6 +110,8 @@ def items(
     groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
     """List all groups in one order. `wanted` has the arguments of `Snapshot.items`."""
+    if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
+        return leased.items(**wanted)
     if groups.sole is not None:
         return snapshot(groups, groups.sole, timeout, max_age).items(**wanted)
     deadline = deadline_of(timeout)
@@ -118,8 +122,16 @@ async def items_async(
     groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
     """See `items`."""
+    if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
+        return leased.items(**wanted)
     deadline = deadline_of(timeout)
     return merged([await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends], wanted)
+
+
+def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
+    """Return a state in which only the keys below `prefix` are known to be the newest."""
+    view = None if groups.sole is None or max_age is not None else groups.sole.leased_view(key_bytes(prefix))
+    return None if view is None else Snapshot(ReadView(pin(view)), 0.0, groups)
 
 
 def merged(snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from unittest import mock
 
 from tests.integration.sharing.workers import Worker, keepers, until
+from tests.postgresql_server import new_store
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
@@ -52,6 +53,13 @@ def connection(folder):
         yield store
 
 
+def postgresql(folder, **arguments):
+    from tenure._postgresql.store import open_postgresql
+
+    u, n = new_store().split("&name=")
+    return open_postgresql(u, name=n, **arguments)
+
+
 @contextlib.contextmanager
 def groups(folder):
     with Cluster(1, directory=folder, groups=4) as cluster:
@@ -66,5 +74,6 @@ WAYS = {
     "attached": Way(attached, {}),
     "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
     "connection": Way(connection, NEEDS_A_MEMBER),
+    "postgresql": Way(postgresql, {}),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }

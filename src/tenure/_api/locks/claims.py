@@ -6,6 +6,7 @@ import asyncio
 import logging
 import math
 import secrets
+import time
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from tenure._api import problems
@@ -93,6 +94,7 @@ class Claim:
         self.is_unwanted = False
         self.was_warned = False
         self.successor: dict[None, Claim] = {}
+        self._asked_on = self._until_on = math.inf  # by the wall clock, where that counts
         self._lost = False
         self._unreported = {None: True}
 
@@ -127,7 +129,7 @@ class Claim:
     def _steps(self, deadline: float) -> Steps:
         note, is_in_doubt = own_note(), False
         while True:
-            asked = now_s()
+            asked = self.ask()
             left_s = max(0.0, deadline - asked)  # the leader decides when the wait times out
             wait_ms = locks.FOR_EVER_MS if left_s * 1000 >= locks.FOR_EVER_MS else math.ceil(left_s * 1000)
             answer = yield self.request(locks.TAKE, wait_ms, note), left_s + GRACE_S
@@ -143,7 +145,7 @@ class Claim:
                 raise self.terms.held()
             if now_s() + self.terms.pause_s < asked + self.terms.certain_s:
                 break
-            asked = now_s()  # the grant time is unknown, so only a renewal shows how long it is held
+            asked = self.ask()  # the grant time is unknown, so only a renewal shows how long it is held
             limit_s = max(0.0, deadline - asked) + GRACE_S
             answer = yield self.request(locks.KEEP), min(limit_s, max(GRACE_S, self.terms.certain_s))
             if isinstance(answer, TenureError):
@@ -161,8 +163,15 @@ class Claim:
         self.token = token or self.token
         return token != 0
 
+    def ask(self) -> float:
+        """Note that a request to take or renew it is about to leave, and return the instant."""
+        if self.terms.backend.clock_may_stop:
+            self._asked_on = time.time()
+        return now_s()
+
     def hold(self, asked: float) -> None:
         """Note that the group has granted or renewed it after the instant `asked`."""
+        self._until_on = self._asked_on + self.terms.certain_s
         self.until = asked + self.terms.certain_s
         self.renew_at = asked + self.terms.pause_s
 
@@ -170,9 +179,12 @@ class Claim:
 
     def is_lost(self) -> bool:
         """Whether another client may hold the lock by now. Once true, it stays true."""
-        if not self._lost and self.until and (not self.here[0] or self.until <= now_s()):
+        if not self._lost and self.until and (not self.here[0] or self._is_late()):
             self._lost = True
         return self._lost
+
+    def _is_late(self) -> bool:
+        return self.until <= now_s() or (self._until_on != math.inf and self._until_on <= time.time())
 
     def is_over(self) -> bool:
         """Whether no code of this process is inside it."""
@@ -189,7 +201,7 @@ class Claim:
 
     def lose_if_late(self) -> bool:
         """Report the loss if its time has run out. Returns whether it is lost."""
-        if self._lost or 0 < self.until <= now_s():
+        if self._lost or (self.until and self._is_late()):
             self.lose("no renewal was confirmed in time. The group was out of reach, or this process did not run")
         return self._lost
 

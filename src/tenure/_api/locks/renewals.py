@@ -174,7 +174,7 @@ class Renewals:
             self._wake()
 
     async def _renew(self, claim: Claim) -> None:
-        asked = now_s()
+        asked = claim.ask()
         claim.renew_at = asked + claim.terms.pause_s
         limit_s = max(0.001, min(2 * claim.terms.pause_s, claim.until - asked))
         try:

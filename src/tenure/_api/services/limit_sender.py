@@ -149,7 +149,7 @@ class Sender:
                 elif has_more_to_forget or len(batch) >= BATCH or self._questions:
                     await asyncio.sleep(0)
                 else:
-                    timer = asyncio.get_running_loop().call_later(PAUSE_S, wakeup.set)
+                    timer = asyncio.get_running_loop().call_later(max(PAUSE_S, self._backend.write_pause_s), wakeup.set)
                     await wakeup.wait()
                     timer.cancel()
                 self._is_resting = True  # first, so that a caller either sees this or is seen

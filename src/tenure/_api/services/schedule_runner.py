@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import logging
 import math
+import secrets
 import threading
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -196,7 +197,9 @@ class Runner:
         due_ms = plan.due(after_ms, now_ms, (self._joined_ms or admitted_ms, admitted_ms))
         is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
         if due_ms is None and not is_asked:
-            return (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
+            pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
+            # Where writes are dear, most processes should read that the run has begun, and not compete for it.
+            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
         wanted = Record(max(now_ms, after_ms + 1) if due_ms is None else due_ms, "running", 1, since_ms=since_ms)
         return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
 

@@ -1,0 +1,285 @@
+"""`Driver`: the compiled store without a host, for a process that follows a log kept elsewhere.
+
+    begin -> evaluate ... -> take_entry         the effects, which are then forgotten here
+    apply                                       an entry of the log, whoever has evaluated it
+
+One thread drives. Any thread may read the machine meanwhile. The index of a state is the version before its entry plus one,
+so it is the same in all copies of a log.
+"""
+
+cimport cython
+from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
+from libc.string cimport memcmp, memset
+from libcpp.atomic cimport memory_order_release
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+
+from tenure._core.blob cimport BLOB_HEADER_BYTES, Blob
+from tenure._core.evaluation cimport (
+    EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_TOO_LARGE,
+)
+from tenure._core.state_machine cimport MACHINE_OK, StateMachine
+from tenure._core.vec cimport Vec
+from tenure._store.changes cimport (
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_KINDS, EFFECT_MESSAGE, EFFECT_MOVE,
+    EFFECT_SWAP, EFFECT_TIME, Change, take_change,
+)
+from tenure._store.codec cimport Reader, reader_of
+from tenure._store.effects cimport effects_check, end_of, move_date
+from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
+from tenure._store.journal cimport journal_restart
+from tenure._store.machine cimport KeyValueMachine, journal_of
+from tenure._store.node cimport BY_KEY, Item, Key, item_key
+from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
+from tenure._store.reading cimport View, is_ours, key_of
+from tenure._store.space cimport space_place, space_ready, space_take
+from tenure._store.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
+from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
+from tenure._store.versions cimport versions_commit, versions_ready, versions_seal
+
+cdef enum:
+    PIECE_BYTES = 1 << 20
+
+DONE = <int>EVALUATION_DONE
+BLOCKED = <int>EVALUATION_BLOCKED
+MALFORMED = <int>EVALUATION_MALFORMED
+NO_MEMORY = <int>EVALUATION_NO_MEMORY
+TOO_LARGE = <int>EVALUATION_TOO_LARGE
+KINDS = <int>EFFECT_KINDS - 1       # the highest kind of effect that this build knows
+
+
+cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
+    return key.size >= prefix.size and memcmp(key.bytes, prefix.bytes, prefix.size) == 0
+
+
+cdef bint touches(const Change* c, Key prefix) noexcept nogil:
+    """Whether an effect may change a key of database 0 below `prefix`."""
+    if c.kind in (EFFECT_ATOMIC_WRITE, EFFECT_TIME, EFFECT_MESSAGE, EFFECT_DATE):
+        return False
+    if c.kind == EFFECT_FLUSH:
+        return c.number == 0 or c.number == ALL_DATABASES
+    if c.kind == EFFECT_SWAP:
+        return c.database == 0 or c.other == 0
+    if (c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY) and c.other == 0 and begins_with(c.second, prefix):
+        return True
+    return c.kind != EFFECT_COPY and c.database == 0 and begins_with(c.key, prefix)
+
+
+cdef list touched_among(const char* effects, size_t size, tuple prefixes):
+    cdef list found = []
+    cdef Reader r
+    cdef Change c
+    cdef Key key
+    for prefix in prefixes:
+        key_of(<bytes?>prefix, &key)
+        r = reader_of(effects, size)
+        c.kind = EFFECT_ATOMIC_WRITE
+        while r.at < r.end:
+            take_change(&r, &c)
+            if r.bad or touches(&c, key):
+                found.append(prefix)
+                break
+    return found
+
+
+def touched_by(bytes entry not None, tuple prefixes not None) -> list:
+    """The prefixes below which an entry changes keys."""
+    return touched_among(<const char*>entry + 1, len(entry) - 1, prefixes) if entry else []
+
+
+cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexcept:
+    # release: a reader that sees it sees the state
+    instant.wall_ns.store(wall_ns, memory_order_release)
+    instant.lease_ns.store(lease_ns, memory_order_release)
+
+
+@cython.final
+@cython.no_gc_clear             # its destructor needs the view
+cdef class Driver:
+    """The owner of a machine. Instants in milliseconds are the group's time."""
+    cdef StateMachine machine
+    cdef Store* store
+    cdef View view
+    cdef Freshness* freshness
+    cdef readonly uint32_t freshness_place      # for `CopyCell`
+
+    def __cinit__(self, KeyValueMachine machine not None, uint64_t max_value_bytes):
+        self.view = machine.view
+        self.machine = machine.take()
+        if self.machine.self == NULL:
+            raise ValueError("this machine is already in use")
+        self.store = <Store*>self.machine.self
+        self.machine.evaluation.limit(self.store, UINT64_MAX, max_value_bytes)
+        if not space_ready(self.store.space, sizeof(Freshness)):
+            raise MemoryError("no memory for a store")
+        self.freshness = <Freshness*>space_take(self.store.space, sizeof(Freshness))
+        memset(<void*>self.freshness, 0, sizeof(Freshness))
+        self.freshness_place = space_place(self.view.base, self.freshness)
+
+    def __dealloc__(self):
+        if self.machine.self != NULL and is_ours(self.view):
+            self.machine.release(self.machine.self)
+
+    # ---- evaluating
+
+    def begin(self, uint32_t kinds) -> None:
+        """Forget what was evaluated, and start from the committed state. No effect above `kinds` will be written."""
+        store_follow(self.store)
+        store_lead(self.store, 1, self.store.versions.head.index)
+        self.store.head.kinds = min(kinds, <uint32_t>EFFECT_KINDS - 1)
+
+    def evaluate(self, uint64_t ticket, bytes request not None, int64_t now_ms) -> tuple:
+        """Return a code and the answer. After BLOCKED, `woken` may return the ticket."""
+        cdef Vec[char] answer
+        cdef int code
+        memset(&answer, 0, sizeof(answer))
+        try:
+            code = self.machine.evaluation.evaluate(self.store, ticket, request, <uint32_t>len(request), now_ms, &answer)
+            with nogil:
+                while code == EVALUATION_PAUSED:
+                    code = self.machine.evaluation.resume(self.store, &answer, False)
+            return code, PyBytes_FromStringAndSize(answer.data, answer.size)
+        finally:
+            answer.release()
+
+    def woken(self) -> int:
+        """The ticket of a blocked request that may succeed now; 0 if there is none."""
+        return self.machine.evaluation.woken(self.store, 0)
+
+    def collect(self, int64_t now_ms) -> None:
+        """Remove some expired keys."""
+        self.machine.evaluation.collect(self.store, now_ms)
+
+    def move_date(self, int64_t now_ms, int64_t offset_ms) -> None:
+        """Set the date's distance from the group's time."""
+        store_atomic_write(self.store, now_ms, NULL)
+        if not move_date(&self.store.head, offset_ms):
+            raise MemoryError("no memory for an entry")
+
+    @property
+    def entry_bytes(self) -> int:
+        """The size of the effects since `begin`."""
+        return store_entry_bytes(self.store)
+
+    def touched_since(self, size_t entry_bytes, tuple prefixes not None) -> list:
+        """The prefixes below which keys were changed after the effects had that size."""
+        cdef size_t first = BLOB_HEADER_BYTES + max(entry_bytes, <size_t>1)
+        if self.store.entry.size <= first:
+            return []
+        return touched_among(self.store.entry.data + first, self.store.entry.size - first, prefixes)
+
+    def take_entry(self) -> bytes:
+        """End the evaluation, and return its effects. They are empty if nothing was changed."""
+        cdef uint64_t size = store_entry_bytes(self.store)
+        try:
+            return PyBytes_FromStringAndSize(self.store.entry.data + BLOB_HEADER_BYTES, size) if size else b""
+        finally:
+            store_follow(self.store)
+
+    # ---- following
+
+    def apply(self, bytes entry not None) -> None:
+        """Apply the next entry. ValueError: it has an effect that this build does not know."""
+        cdef Blob* no_result = NULL
+        cdef uint32_t size = <uint32_t>len(entry)
+        if not self.machine.apply(self.store, self.store.versions.committed + 1, 0, entry, size, &no_result):
+            if effects_check(entry, size):
+                raise MemoryError("no memory to apply an entry")
+            raise ValueError("an unknown kind of effect")
+
+    def jump(self, uint64_t version) -> None:
+        """Continue at a higher version. Watchers cannot follow across that."""
+        if version <= self.store.versions.committed:
+            raise ValueError("versions only rise")
+        store_follow(self.store)
+        if not versions_ready(self.store.versions, 0, 1):
+            raise MemoryError("no memory for a state")
+        self.store.versions.head.version = version
+        if not versions_seal(self.store.versions, version):
+            store_follow(self.store)
+            raise MemoryError("no memory for a state")
+        versions_commit(self.store.versions, version)
+        journal_restart(journal_of(self.store), version)
+
+    def tidy(self) -> bool:
+        """Free some of what no reader needs. Returns whether there is more."""
+        return self.machine.evaluation.tidy(self.store)
+
+    def dump(self, index: int | None = None) -> Pieces:
+        """The committed state, in pieces of about a megabyte. It may be given another index."""
+        cdef Pieces pieces = pieces_of(self.store, PIECE_BYTES)
+        if index is not None:
+            pieces.dump.hold.root.index = index
+        return pieces
+
+    def loading(self) -> Loading:
+        """Begin to build a state for `adopt`."""
+        return loading_into(self.store)
+
+    def adopt(self, Loading loading not None) -> None:
+        """Publish a loaded state. It must be the present one, or have a higher version."""
+        loading.end()
+        if loading.store != self.store or loading.load.space == NULL or loading.load.version < self.store.versions.committed:
+            raise ValueError("this state does not follow the present one")
+        store_follow(self.store)
+        if self.machine.load_adopt(self.store, loading.load) != MACHINE_OK:
+            raise MemoryError("no memory for a load")
+
+    # ---- what readers may rely on
+
+    def set_clock(self, int64_t ahead_ns) -> None:
+        """The group's time is the lease clock plus this."""
+        store_set_clock(self.store, ahead_ns)
+
+    def confirm(self, int64_t lease_ns, int64_t wall_ns) -> None:
+        """The state has all that was committed before this instant. With 0, its age is unknown."""
+        set_instant(&self.freshness.complete, lease_ns, wall_ns)
+
+    def lease(self, uint32_t prefix, int64_t lease_ns, int64_t wall_ns) -> None:
+        """Nothing is written below the prefix of this number before this instant."""
+        if prefix >= MAX_PREFIXES:
+            raise ValueError(f"there is no prefix {prefix}")
+        set_instant(&self.freshness.leased[prefix], lease_ns, wall_ns)
+
+    # ---- facts; between `begin` and `take_entry` they include what was evaluated
+
+    @property
+    def version(self) -> int:
+        return self.store.versions.head.version
+
+    @property
+    def index(self) -> int:
+        return self.store.versions.head.index
+
+    @property
+    def time_ms(self) -> int:
+        return self.store.versions.head.time_ms
+
+    @property
+    def offset_ms(self) -> int:
+        """The date minus the group's time."""
+        return self.store.versions.head.offset_ms
+
+    @property
+    def due_ms(self) -> int:
+        """When the next key expires."""
+        return self.machine.evaluation.due_ms(self.store)
+
+    @property
+    def bytes_in_use(self) -> int:
+        return self.store.space.in_use
+
+    def has_ttl_below(self, bytes prefix not None) -> bool:
+        """Whether a key of database 0 below `prefix` has a TTL."""
+        cdef Cursor c
+        cdef Key first
+        cdef const Item* item
+        key_of(prefix, &first)
+        cursor_seek(&c, self.store.versions.base, self.store.versions.head.databases[0].keys, first)
+        while True:
+            item = cursor_item(&c)
+            if item == NULL or not begins_with(item_key(item, BY_KEY), first):
+                return False
+            if end_of(item):
+                return True
+            cursor_next(&c)

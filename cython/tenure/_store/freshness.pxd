@@ -1,0 +1,52 @@
+"""What a copy of a store knows about its distance from the log that it follows. Its driver writes, and any thread reads.
+
+A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and the
+clock that has moved further counts. Each word is true by itself, so a reader may combine words of different moments.
+"""
+
+from libc.math cimport INFINITY
+from libc.stdint cimport int64_t
+from libcpp.atomic cimport atomic, memory_order_acquire
+from posix.time cimport CLOCK_REALTIME_COARSE, clock_gettime, timespec
+
+from tenure._core.clock cimport clock_now_ns
+
+cdef enum:
+    MAX_PREFIXES = 64
+
+cdef struct Instant:
+    atomic[int64_t] lease_ns    # 0: never
+    atomic[int64_t] wall_ns
+
+cdef struct Freshness:
+    # In the store's space, so that attached processes see it.
+    Instant complete                    # the published state has all that was committed before
+    Instant leased[MAX_PREFIXES]        # until then, nothing is written below the prefix of this number
+
+
+cdef inline int64_t coarse_wall_ns() noexcept nogil:
+    cdef timespec now
+    clock_gettime(CLOCK_REALTIME_COARSE, &now)
+    return <int64_t>now.tv_sec * 1000000000 + now.tv_nsec
+
+
+cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
+    """A clock may be slow by an eighth."""
+    return measured_ns * (1e-9 * 8 / 7)
+
+
+cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
+    """How many seconds a state that is pinned after this call can be behind the log; infinite if that is unknown."""
+    # acquire: the state was published before
+    cdef int64_t lease_ns = f.complete.lease_ns.load(memory_order_acquire)
+    cdef int64_t wall_ns = f.complete.wall_ns.load(memory_order_acquire)
+    cdef int64_t now_ns = clock_now_ns()
+    return at_most_real_s(max(now_ns - lease_ns, coarse_wall_ns() - wall_ns)) if 0 < lease_ns <= now_ns else INFINITY
+
+
+cdef inline bint is_leased(const Freshness* f, int prefix) noexcept nogil:
+    """Whether a state that is pinned after this call has the linearizable values below a prefix."""
+    # acquire: as above
+    cdef int64_t lease_ns = f.leased[prefix].lease_ns.load(memory_order_acquire)
+    cdef int64_t wall_ns = f.leased[prefix].wall_ns.load(memory_order_acquire)
+    return 0 < clock_now_ns() < lease_ns and coarse_wall_ns() < wall_ns

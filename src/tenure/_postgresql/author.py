@@ -1,0 +1,174 @@
+"""`Author`: decides what an instance's next statement offers, and answers the calls that need no row (rules 4 to 7)."""
+
+from __future__ import annotations
+
+import math
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from tenure._postgresql.drafts import Draft, answer_of
+from tenure._postgresql.leases import EVERY_KEY, LEASE_MS
+from tenure._postgresql.rows import Answer, Post, Prefix, Row, Verdict, chained
+from tenure._postgresql.servers import next_epoch
+from tenure._postgresql.tables import Offer
+from tenure._process.clock import now_s
+from tenure._store.driver import KINDS
+
+if TYPE_CHECKING:
+    from tenure._postgresql.calls import Call, Calls
+    from tenure._postgresql.clock import GroupTime
+    from tenure._postgresql.copy import Copy
+    from tenure._postgresql.ledger import Ledger
+    from tenure._postgresql.rows import Server
+    from tenure._postgresql.tables import Reply
+    from tenure._postgresql.upkeep import Upkeep
+
+__all__ = ["Author"]
+
+POST_MS, REPOST_S = 1500, 0.5
+SMALL_POST_BYTES = 16 << 10  # a larger request travels twice only after it has lost
+FIRST_POLL_S, PATIENCE = 0.001, 20  # a waiter polls after this part of the time that it has waited
+OVERDUE_MS = 100  # for which a poller leaves an expired key to a writer (rule 11)
+JUST_NOW_S = 0.1  # after a statement, in which an instance tends the store without a request of its own
+DATE_TOLERANCE_MS, DATE_PATIENCE_MS = 200, 60_000  # as with members
+ARRIVAL = attrgetter("arrived_ms")
+
+
+class Author:
+    """Background thread only. Its copy must have reached the end of the log.
+
+    Attributes:
+        raises_kinds: whether the next row allows all kinds of effects that this release knows (rule 24).
+    """
+
+    def __init__(self, copy: Copy, calls: Calls, time: GroupTime, upkeep: Upkeep) -> None:
+        self.raises_kinds = False
+        self._copy, self._calls, self._time, self._upkeep = copy, calls, time, upkeep
+        self._posts: list[Post] = []  # of others, from the last reply
+        self._looked_at: frozenset[int] = frozenset()  # the locks whose waiters are among them
+        self._is_crowded = False
+        self._heard_at = -math.inf
+        self._date_differs_ms: int | None = None  # since when
+
+    def hear(self, offer: Offer | None, reply: Reply) -> None:
+        """Note the reply to a statement."""
+        self._posts = reply.posts() if reply.posted else []
+        self._looked_at = frozenset(() if offer is None or reply.has_won else offer.topics)
+        self._is_crowded = reply.fate == b"crowded"
+        self._heard_at = now_s()
+
+    def epoch(self, server: Server, pause_ms: int) -> Offer:
+        """Offer the first row of an epoch."""
+        ledger, row = self._begin()
+        row.epoch = next_epoch(
+            self._copy, server, self._time.clock_ms(), row.time_ms + pause_ms + self._time.grace_ms * bool(pause_ms)
+        )
+        if ledger.epoch.version or self._copy.has_gone_back:
+            row.prefixes[EVERY_KEY] = Prefix(Prefix.State.CLOSING, LEASE_MS)
+        if not ledger.kinds:
+            row.kinds = KINDS
+        return self._offer(ledger, row)
+
+    def read(self, call: Call) -> None:
+        """Answer a read that is fenced. One that would remove an expired key becomes a write."""
+        ledger, row = self._begin()
+        driver = self._copy.driver
+        driver.begin(ledger.kinds)
+        try:
+            answer = answer_of(*driver.evaluate(1, call.request, row.time_ms))
+        finally:
+            effects = driver.take_entry()
+        if effects:
+            del self._calls.reads[call]
+            self._calls.writes[call.id] = call
+        else:
+            self._calls.answer(call, answer or Answer(Verdict.MALFORMED))
+
+    def offer(self, own: list[Call]) -> Offer | None:
+        """Return what to send for these writes, if anything. It also sets when each needs the next statement."""
+        now = now_s()
+        tends = now < self._heard_at + JUST_NOW_S
+        if not own and not tends:
+            return None
+        if self._is_crowded and any(call.due_at <= now for call in own):
+            return Offer()
+        ledger, row = self._begin()
+        posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if call.forsaken_at == math.inf}
+        row.answers = {call.id: Answer(Verdict.TIMEOUT) for call in own if call.id not in posts}
+        draft = self._draft(ledger, row, posts, tends=tends)
+        is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
+        needs_row = row.effects or row.prefixes or any(is_known.get(request, True) for request in row.answers)
+        needs_row = needs_row or (tends and self._has_duty(ledger, row))
+        sent = [
+            (topic, posts[call.id]) for call in own if (topic := self._schedule(call, draft, needs_row)) is not None
+        ]
+        if not needs_row:
+            return Offer(posts=sent) if sent else None
+        row.attempt = self._upkeep.attempt_for(ledger, self._copy.driver, row.time_ms)
+        answered = [request for request in row.answers if is_known.get(request, True)]
+        heeded = draft.heeded - self._looked_at
+        return self._offer(ledger, row)._replace(answered=answered, topics=draft.topics, heeded=heeded, posts=sent)
+
+    def _begin(self) -> tuple[Ledger, Row]:
+        ledger, time = self._copy.ledger, self._time
+        assert ledger is not None
+        return ledger, Row(max(ledger.last.time_ms, time.clock_ms() - time.skew_ms), time.skew_ms, time.ahead_ms)
+
+    def _offer(self, ledger: Ledger, row: Row) -> Offer:
+        body, from_ms = row.encode(), row.time_ms + row.skew_ms
+        return Offer(body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms, carried=row.answers)
+
+    def _post_of(self, call: Call, ledger: Ledger, now_ms: int) -> Post:
+        call.arrived_ms = min(call.arrived_ms, now_ms - math.ceil((now_s() - call.began) * 1000))
+        return Post(call.id, ledger.epoch.version, ledger.number, call.arrived_ms, now_ms + POST_MS, call.request)
+
+    def _draft(self, ledger: Ledger, row: Row, own: dict[int, Post], *, tends: bool) -> Draft:
+        copy, now_ms, posts = self._copy, row.time_ms, list(own.values())
+        if own and self._posts:
+            others = {post.id: post for post in self._posts if copy.may_evaluate(post, now_ms)}
+            posts = sorted([*others.values(), *posts], key=ARRIVAL)
+        draft = Draft(copy, row, self._time.grace_ms)
+        is_writing = any(self._calls.writes[request].waits_since == math.inf for request in own)
+        collects = copy.driver.due_ms <= now_ms - (0 if is_writing else OVERDUE_MS)
+        offset_ms = row.skew_ms if self._is_date_wrong(ledger, now_ms) else None
+        if posts or collects or offset_ms is not None:
+            draft.fill(posts, collects=collects, offset_ms=offset_ms)
+        if tends and not row.effects and not row.prefixes and not draft.held:
+            row.prefixes = copy.leases.for_readers(ledger, copy.driver)
+        return draft
+
+    def _is_date_wrong(self, ledger: Ledger, now_ms: int) -> bool:
+        """The date follows the database's clock, once a step has lasted for a while."""
+        if abs(ledger.last.skew_ms - self._copy.driver.offset_ms) <= DATE_TOLERANCE_MS:
+            self._date_differs_ms = None
+        elif self._date_differs_ms is None:
+            self._date_differs_ms = ledger.last.time_ms
+        return self._date_differs_ms is not None and now_ms - self._date_differs_ms >= DATE_PATIENCE_MS
+
+    def _has_duty(self, ledger: Ledger, row: Row) -> bool:
+        if self.raises_kinds and ledger.kinds < KINDS:
+            row.kinds = KINDS
+        is_saving = self._upkeep.is_snapshot_missing and not self._upkeep.is_busy
+        return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or is_saving
+
+    def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
+        """Answer a call, or set when it is due. Returns the topic under which it must be posted now."""
+        now = now_s()
+        is_post_due = now >= call.posted_at + REPOST_S
+        if (topic := draft.waiting.get(call.id)) is not None:
+            if call.waits_since == math.inf:
+                call.waits_since, is_post_due = now, True
+            pause_s = max(FIRST_POLL_S, (self._heard_at - call.waits_since) / PATIENCE)
+            call.due_at = min(self._heard_at + pause_s, call.posted_at + REPOST_S, call.patient_until)
+            return topic if is_post_due else None
+        call.due_at, call.waits_since = 0.0, math.inf
+        if call.id in draft.held:
+            call.due_at = now + draft.held[call.id] if draft.held[call.id] != math.inf else 0.0
+        elif call.id not in draft.row.answers:
+            return None
+        elif not has_row and call.is_fenced:
+            self._calls.answer(call, draft.row.answers[call.id])
+        is_wanted = (
+            has_row and call.forsaken_at == math.inf and (call.has_lost or len(call.request) <= SMALL_POST_BYTES)
+        )
+        return 0 if is_wanted and is_post_due else None

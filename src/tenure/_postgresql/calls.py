@@ -1,0 +1,177 @@
+"""`Call`: one request or fence of a caller. `Calls`: those that an instance has not answered yet."""
+
+from __future__ import annotations
+
+import math
+import os
+from typing import TYPE_CHECKING
+
+from tenure._api.backend import ANY_FATE
+from tenure._postgresql.requests import lock_request
+from tenure._postgresql.rows import Verdict
+from tenure._process.clock import now_s
+from tenure._store import locks
+from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Timeout, TooLarge
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._postgresql.rows import Answer
+    from tenure.errors import TenureError
+
+__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "new_id", "too_large"]
+
+MAX_VALUE_BYTES = 32 << 20  # as with members
+MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
+BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
+FORSAKEN_S = 5.0  # for which an instance tries to cancel a request whose caller has gone
+SENT, WITHDRAWN = "sent", "withdrawn"
+PAUSED = "no lock is granted for failover_pause_s after PostgreSQL's primary has changed: wait longer"
+
+
+def new_id() -> int:
+    """A number that no other instance has, also after a fork."""
+    return int.from_bytes(os.urandom(8)) >> 1
+
+
+def too_large(size: int) -> TooLarge:
+    """The error for a request of this size."""
+    message = f"the request has {size} bytes, but a write may have or make at most {MAX_VALUE_BYTES}"
+    return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
+
+
+class Call:
+    """Its caller makes it, withdraws it and reads its outcome. All else belongs to the background thread.
+
+    Attributes:
+        request: empty for a fence.
+        is_read: whether it needs no row, unless it meets an expired key.
+        leases: a bit for each of the instance's prefixes that its caller wants leased.
+        outcome: the store's answer, or the error. None until it is known.
+        is_fenced: whether a statement that left after it began has found the end of the log.
+        is_in_doubt: whether a row may have answered it that this instance will never see.
+        due_at: when it needs the next statement.
+        forsaken_at: when its caller stopped waiting.
+    """
+
+    __slots__ = (
+        "_fate", "_wake", "arrived_ms", "began", "due_at", "forsaken_at", "has_lost", "id", "is_fenced", "is_in_doubt",
+        "is_read", "leases", "lock", "outcome", "patient_until", "posted_at", "request", "waits_since",
+    )  # fmt: skip
+
+    def __init__(self, request: bytes, wake: Callable[[], object], *, is_read: bool, leases: int = 0) -> None:
+        self.request, self._wake, self.is_read, self.leases = request, wake, is_read, leases
+        self.id = new_id() if request else 0
+        self.began = now_s()
+        self.lock = lock = lock_request(request)
+        is_taking = lock is not None and lock.kind == locks.TAKE
+        self.patient_until = self.began + lock.patience_ms / 1000 if lock is not None and is_taking else 0.0
+        self.outcome: bytes | TenureError | None = None
+        self.is_fenced = self.is_in_doubt = self.has_lost = False
+        self.due_at = 0.0
+        self.forsaken_at = self.waits_since = math.inf
+        self.posted_at = -math.inf
+        self.arrived_ms = 1 << 62
+        self._fate: dict[None, str] = {}  # its caller and the instance compete for it in one step
+
+    def is_over(self) -> bool:
+        """Whether it has an outcome."""
+        return self.outcome is not None
+
+    def withdraw(self) -> bool:
+        """See to it that it is never sent. Returns False if it may have reached the database."""
+        return self._fate.setdefault(None, WITHDRAWN) is WITHDRAWN
+
+    def mark_sent(self) -> bool:
+        """Returns False if it was withdrawn."""
+        return self._fate.setdefault(None, SENT) is SENT
+
+    def mark_unsent(self) -> None:
+        """The only statement that had it has left no trace."""
+        self._fate.clear()
+
+    @property
+    def is_sent(self) -> bool:
+        """Whether only a row can answer it (rule 6)."""
+        return self._fate.get(None) is SENT
+
+    def end(self, outcome: bytes | TenureError) -> None:
+        """Tell its caller."""
+        self.outcome = outcome
+        self._wake()
+
+    def late(self, diagnosis: str) -> TenureError:
+        """The error for a caller that waits no longer."""
+        if self.is_sent and not self.is_over():
+            return OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
+        return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
+
+    def error_for(self, verdict: int) -> TenureError:
+        """The error for a verdict other than DONE."""
+        if self.is_in_doubt:
+            return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
+        if verdict == Verdict.TOO_LARGE:
+            return too_large(len(self.request))
+        if verdict == Verdict.MALFORMED:
+            return InvalidArgument("the store does not understand the request")
+        if verdict == Verdict.NO_MEMORY:
+            return Refused("an instance had no memory for the request: give it more, or delete keys")
+        return Timeout(PAUSED if verdict == Verdict.PAUSED else "the deadline passed, and the call had no effect")
+
+
+class Calls:
+    """Background thread only.
+
+    Attributes:
+        reads: those that wait for the end of the log.
+        writes: all others by their ids, in order of arrival.
+    """
+
+    def __init__(self) -> None:
+        self.reads: dict[Call, None] = {}
+        self.writes: dict[int, Call] = {}
+
+    def add(self, call: Call) -> None:
+        """List a new call."""
+        if call.is_read:
+            self.reads[call] = None
+        else:
+            self.writes[call.id] = call
+
+    def end(self, call: Call, outcome: bytes | TenureError) -> None:
+        """Remove a call, and tell its caller."""
+        self.reads.pop(call, None)
+        self.writes.pop(call.id, None)
+        call.end(outcome)
+
+    def answer(self, call: Call, answer: Answer) -> None:
+        """`end` with what an author has decided."""
+        self.end(call, answer.value if answer.verdict == Verdict.DONE else call.error_for(answer.verdict))
+
+    def forsake(self, call: Call) -> None:
+        """Its caller waits no longer. If it was sent, the next row cancels it."""
+        if call.is_sent:
+            call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
+        elif not call.is_over():
+            self.end(call, call.late(""))
+
+    def front(self) -> tuple[list[Call], float]:
+        """Return the writes for the next row, and when a call needs a statement. Of a lock's waiters, one is enough."""
+        now, due_at = now_s(), 0.0 if self.reads else math.inf
+        chosen: list[Call] = []
+        size, waited_for = 0, set()
+        for call in list(self.writes.values()):
+            if call.forsaken_at != math.inf:
+                if not call.is_sent or now > call.forsaken_at + FORSAKEN_S:
+                    self.end(call, call.late(""))
+                    continue
+            elif call.lock is not None and now < call.patient_until:
+                if call.lock.topic in waited_for:
+                    due_at = min(due_at, call.patient_until)
+                    continue
+                waited_for.add(call.lock.topic)
+            if call.due_at > now or (len(chosen) < BATCH_CALLS and size < BATCH_BYTES):
+                chosen.append(call)
+                size += len(call.request) if call.due_at <= now else 0
+            due_at = min(due_at, call.due_at)
+        return chosen, due_at

@@ -1,0 +1,126 @@
+"""`GroupTime`: what the replies tell an instance of the group's time (rules 8 to 10). It errs on the early side."""
+
+from __future__ import annotations
+
+import collections
+import logging
+import time
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api import problems
+from tenure._core.clock import now_ns
+
+if TYPE_CHECKING:
+    from tenure._postgresql.rows import Row
+
+__all__ = ["DRIFT", "GroupTime", "Instant", "now"]
+
+logger = logging.getLogger("tenure.postgresql")
+
+DRIFT = 1 / 8  # by which a lease clock may be off
+SLACK_MS, MAX_SLACK_MS = 250, 5000
+STEP_MS = 250  # a step of the database's clock up to this size passes unnoticed
+RECENT_MS = 1000  # over a longer time, a drifting lease clock could hide a step
+BLURRED_MS = 100  # a reply that took this much longer than usual says little about the clock
+MAX_BLURRED = 2  # such replies in a row that are ignored
+CAUTION = 0.999  # so that a slightly fast clock puts no row ahead of the database
+
+
+class Instant(NamedTuple):
+    """A reading of the lease clock and the wall clock."""
+
+    lease_ns: int
+    wall_ns: int
+
+
+def now() -> Instant:
+    """Read both clocks."""
+    return Instant(now_ns(), time.time_ns())
+
+
+class GroupTime:
+    """One instance's estimate.
+
+    Attributes:
+        skew_ms: for its next row.
+        is_known: whether the other calls may be used.
+    """
+
+    def __init__(self) -> None:
+        self.skew_ms = 0
+        self.is_known = False
+        self._logged_skew_ms: int | None = None
+        self._clock_ms = 0  # the database's last reading
+        self._arrived = Instant(0, 0)  # of that reading
+        self._round_trips: collections.deque[int] = collections.deque(maxlen=8)
+        self._blurred = 0
+        self._doublings = 0
+
+    def forget(self) -> None:
+        """The copy was replaced."""
+        self.is_known, self._logged_skew_ms = False, None
+
+    def note_round_trip(self, sent: Instant, arrived: Instant) -> int:
+        """Note a statement, and return its milliseconds."""
+        self._round_trips.append(max(arrived.lease_ns - sent.lease_ns, arrived.wall_ns - sent.wall_ns) // 1_000_000)
+        return self._round_trips[-1]
+
+    def learn(self, clock_ms: int, sent: Instant, arrived: Instant, last: Row) -> None:
+        """A statement has read the database's clock, and found that `last` ends the log."""
+        is_blurred = self.note_round_trip(sent, arrived) > BLURRED_MS + self._travel_ms()
+        if last.skew_ms != self._logged_skew_ms:
+            self.is_known = self.is_known and last.skew_ms == self.skew_ms
+            self.skew_ms = self._logged_skew_ms = last.skew_ms
+        if is_blurred and self._blurred < MAX_BLURRED:
+            self._blurred += 1
+            return
+        if (step_ms := self._step_ms(clock_ms, sent, last)) > STEP_MS + self._travel_ms() and last.time_ms:
+            self.skew_ms += step_ms
+            if step_ms > RECENT_MS:
+                text = (
+                    "the database's clock is %.1f s further ahead of this machine's than before; TTLs do not follow it"
+                )
+                problems.log(logger, logging.WARNING, text, step_ms / 1000)
+        self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # the group's time never goes back
+        self._clock_ms, self._arrived, self._blurred, self.is_known = clock_ms, arrived, 0, True
+
+    def _step_ms(self, clock_ms: int, sent: Instant, last: Row) -> int:
+        """By how much the database's clock may have moved further than this machine's clocks."""
+        if not self.is_known:
+            return clock_ms - sent.wall_ns // 1_000_000 - last.ahead_ms
+        passed_ms = (sent.wall_ns - self._arrived.wall_ns) // 1_000_000
+        if (by_lease_ms := (sent.lease_ns - self._arrived.lease_ns) // 1_000_000) < RECENT_MS:
+            passed_ms = max(passed_ms, int(by_lease_ms / (1 + DRIFT)))
+        return clock_ms - self._clock_ms - passed_ms
+
+    def _travel_ms(self) -> int:
+        return 2 * min(self._round_trips)
+
+    def clock_ms(self) -> int:
+        """The database's clock now."""
+        passed_ns = min(now_ns() - self._arrived.lease_ns, time.time_ns() - self._arrived.wall_ns)
+        return self._clock_ms + int(max(0, passed_ns) * CAUTION) // 1_000_000
+
+    @property
+    def ahead_ms(self) -> int:
+        """The database's clock minus this machine's wall clock."""
+        return self._clock_ms - self._arrived.wall_ns // 1_000_000
+
+    @property
+    def ahead_of_lease_ns(self) -> int:
+        """The group's time minus the lease clock."""
+        return (self._clock_ms - self.skew_ms) * 1_000_000 - self._arrived.lease_ns
+
+    @property
+    def slack_ms(self) -> int:
+        """By how much the next row's time may lag the database's clock."""
+        return min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS)
+
+    @property
+    def grace_ms(self) -> int:
+        """By how much a lock must last longer, for that lag and for a step that passes unnoticed."""
+        return self.slack_ms + STEP_MS + self._travel_ms()
+
+    def note_append(self, *, was_in_time: bool) -> None:
+        """Adjust the slack."""
+        self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)

@@ -1,0 +1,126 @@
+"""`Copy`: the store in this process, as far as it has the rows. It knows nothing of how they arrive.
+
+Readers always use the same machine, whose version only rises. A history that does not continue theirs is loaded into a
+second machine, and shown to them once an epoch has put it above all that they have seen (rule 20).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+from typing import TYPE_CHECKING
+
+from tenure._postgresql.calls import MAX_VALUE_BYTES
+from tenure._postgresql.leases import Leases
+from tenure._postgresql.ledger import Ledger
+from tenure._postgresql.rows import Epoch, Row, Unknown, chained
+from tenure._store.driver import Driver
+from tenure._store.machine import KeyValueMachine
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterable
+
+    from tenure._postgresql.clock import Instant
+    from tenure._postgresql.rows import Post
+
+__all__ = ["Copy"]
+
+REMEMBERED = 20_000  # ids of answered requests
+ROW_BYTES = 100  # that a row takes besides its body
+
+
+class Copy:
+    """Background thread only.
+
+    Attributes:
+        shown: drives the machine that readers use.
+        driver: drives the machine that follows the rows.
+        ledger: None while there is no copy.
+    """
+
+    def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...]) -> None:
+        self.shown = self.driver = Driver(machine, MAX_VALUE_BYTES)
+        self.ledger: Ledger | None = None
+        self.leases = Leases(prefixes)
+        self._continued: tuple[Epoch, int] | None = None  # the last row of a copy that was only left behind
+        self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # the number of each one's row
+        self._seen_after = 0  # all answers of later rows are known
+
+    async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
+        """Begin with a snapshot. The first one of a store has no summary and no pieces."""
+        ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
+        is_later = self._continued is not None and self._continued[0] == ledger.epoch and self._continued[1] < number
+        is_direct = is_later or self.shown.version == 0
+        self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), MAX_VALUE_BYTES)
+        if pieces is not None:
+            loading = driver.loading()
+            try:
+                async for piece in pieces:
+                    loading.feed(piece)
+                driver.adopt(loading)
+            except ValueError:
+                raise Unknown("a snapshot that is damaged, or of a later format") from None
+        self.ledger, self._seen_after = ledger, number
+        self._answered.clear()
+        self.leases.begin(ledger)
+
+    def drop(self, *, is_lost: bool) -> None:
+        """The log no longer has the last row: it was cut, or has lost rows."""
+        is_left_behind = self.driver is self.shown and not is_lost
+        self._continued = (self.ledger.epoch, self.ledger.number) if self.ledger and is_left_behind else None
+        self.ledger, self.driver = None, self.shown
+        self.doubt()
+
+    def doubt(self) -> None:
+        """End all reads from memory, until the next `confirm`."""
+        self.shown.confirm(0, 0)
+        self.leases.withdraw(self.shown)
+
+    def apply(self, body: bytes) -> Row:
+        """Apply the next row. Raises `Unknown`."""
+        ledger, row = self.ledger, Row.decode(body)
+        assert ledger is not None
+        try:
+            if row.epoch is not None and row.epoch.version != self.driver.version:  # else this is a second attempt
+                self.driver.jump(row.epoch.version)
+            if row.effects:
+                self.driver.apply(row.effects)
+        except ValueError as error:
+            raise Unknown(str(error)) from None
+        ledger.add(row, chained(ledger.hash, body), len(body) + ROW_BYTES)
+        self.leases.note(row)
+        for request in row.answers:
+            self._answered[request] = ledger.number
+        while len(self._answered) > REMEMBERED:
+            self._seen_after = self._answered.popitem(last=False)[1]
+        return row
+
+    @property
+    def has_gone_back(self) -> bool:
+        """Whether readers have seen versions that the log's last epoch does not lie above."""
+        return (
+            self.driver is not self.shown
+            and self.ledger is not None
+            and self.ledger.epoch.version <= self.shown.version
+        )
+
+    async def show(self) -> None:
+        """Give readers the state of the second machine."""
+        loading = self.shown.loading()
+        for piece in self.driver.dump():
+            loading.feed(piece)
+            await asyncio.sleep(0)
+        self.shown.adopt(loading)
+        self.driver = self.shown
+
+    def confirm(self, sent: Instant) -> None:
+        """A statement that left at this instant has found no further row (rule 12)."""
+        assert self.ledger is not None
+        self.shown.confirm(*sent)
+        self.leases.publish(self.ledger, self.shown, sent)
+
+    def may_evaluate(self, post: Post, now_ms: int) -> bool:
+        """Rule 5."""
+        assert self.ledger is not None
+        is_open = post.id not in self._answered and post.after >= self._seen_after
+        return is_open and post.epoch == self.ledger.epoch.version and now_ms <= post.ends_ms

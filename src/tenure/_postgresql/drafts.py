@@ -1,0 +1,122 @@
+"""`Draft`: evaluates requests against a copy, and makes the row that would follow it. The copy does not change."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from tenure._postgresql.requests import lock_request, read_before
+from tenure._postgresql.rows import Answer, Prefix, Verdict
+from tenure._store import driver as codes
+from tenure._store import locks, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._postgresql.copy import Copy
+    from tenure._postgresql.rows import Post, Row
+
+__all__ = ["Draft", "answer_of"]
+
+ROW_BYTES = 1 << 19  # beyond this, a row takes no further request
+CONFLICT = Answer(Verdict.DONE, bytes([transaction.CHANGED, 0]))
+NO_TOKEN = b"\0"
+VERDICTS = {
+    codes.DONE: Verdict.DONE,
+    codes.MALFORMED: Verdict.MALFORMED,
+    codes.TOO_LARGE: Verdict.TOO_LARGE,
+    codes.NO_MEMORY: Verdict.NO_MEMORY,
+}
+
+
+def answer_of(code: int, value: bytes) -> Answer | None:
+    """Interpret what `Driver.evaluate` has returned. None: the request waits."""
+    return None if code == codes.BLOCKED else Answer(VERDICTS[code], value if code == codes.DONE else b"")
+
+
+class Draft:
+    """Fills a row. A request that is neither answered nor waits did not fit.
+
+    Attributes:
+        waiting: the topic of each request that waits for a lock, by its id.
+        held: for how many seconds each request waits that would write below a prefix that is not open.
+        topics: the locks that the requests concern.
+        heeded: those that the row takes or frees, so that their waiters come first.
+    """
+
+    def __init__(self, copy: Copy, row: Row, grace_ms: int) -> None:
+        assert copy.ledger is not None
+        self.row = row
+        self.waiting: dict[int, int] = {}
+        self.held: dict[int, float] = {}
+        self.topics: set[int] = set()
+        self.heeded: set[int] = set()
+        self._copy, self._ledger, self._grace_ms = copy, copy.ledger, grace_ms
+        self._prefixes = tuple(copy.ledger.prefixes)
+
+    def fill(self, posts: Sequence[Post], *, collects: bool, offset_ms: int | None = None) -> None:
+        """Remove expired keys if `collects`, move the date to `offset_ms`, and evaluate the requests in this order."""
+        driver, now_ms = self._copy.driver, self.row.time_ms
+        while True:
+            count = len(self.held)
+            driver.begin(self._ledger.kinds)
+            try:
+                if collects:
+                    driver.collect(now_ms)
+                if offset_ms is not None:
+                    driver.move_date(now_ms, offset_ms)
+                answers, opened = self._evaluate_all(posts)
+            finally:
+                effects = driver.take_entry()
+            if len(self.held) == count:  # else the effects of the newly held requests must be undone
+                break
+        self.row.effects = effects
+        self.row.answers |= answers
+        self.row.prefixes |= dict.fromkeys(opened, Prefix(Prefix.State.OPEN))
+
+    def _evaluate_all(self, posts: Sequence[Post]) -> tuple[dict[int, Answer], set[bytes]]:
+        driver, answers, opened, size = self._copy.driver, {}, set[bytes](), 0
+        self.waiting.clear()
+        self.heeded.clear()
+        for ticket in range(1, len(posts) + 1):
+            if answers and driver.entry_bytes + size > ROW_BYTES:
+                break
+            while ticket:
+                post, before = posts[ticket - 1], driver.entry_bytes
+                answer = None if post.id in self.held else self._evaluate(ticket, post)
+                if self._prefixes and (touched := driver.touched_since(before, self._prefixes)):
+                    if wait_s := max(map(self._close, touched)):
+                        self.held[post.id] = wait_s
+                    opened.update(touched)
+                if answer is not None:
+                    answers[post.id] = answer
+                    size += len(answer.value)
+                    self.waiting.pop(post.id, None)
+                ticket = driver.woken() if self.waiting else 0
+        return answers, opened
+
+    def _close(self, prefix: bytes) -> float:
+        """Begin to close a prefix. Returns how long a write below it must wait (rule 15)."""
+        record = self._ledger.prefixes[prefix]
+        if record.state is Prefix.State.CLOSING:
+            return self._copy.leases.closes_in_s(prefix, record)
+        self.row.prefixes[prefix] = record._replace(state=Prefix.State.CLOSING)
+        return math.inf
+
+    def _evaluate(self, ticket: int, post: Post) -> Answer | None:
+        driver, now_ms, epoch = self._copy.driver, self.row.time_ms, self._ledger.epoch
+        if (lock := lock_request(post.request)) is None:
+            if read_before(post.request, epoch.version):
+                return CONFLICT
+            return answer_of(*driver.evaluate(ticket, post.request, now_ms)) or Answer(Verdict.MALFORMED)
+        self.topics.add(lock.topic)
+        waited_ms = max(0, now_ms - post.arrived_ms)
+        if lock.kind == locks.TAKE and now_ms < epoch.grants_from_ms:
+            answer = None if waited_ms < lock.patience_ms else Answer(Verdict.PAUSED)
+        else:
+            answer = answer_of(*driver.evaluate(ticket, lock.adjusted(self._grace_ms, waited_ms), now_ms))
+        if answer is None:
+            self.waiting[post.id] = lock.topic
+        elif lock.kind != locks.KEEP and answer.value not in {b"", NO_TOKEN}:
+            self.heeded.add(lock.topic)
+        return answer

@@ -1,0 +1,399 @@
+"""`Instance`: one process's copy of a store, and the task that serves its calls with one statement at a time.
+
+The task exists only while there are calls or a connection. An instance without calls sends nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import logging
+import math
+import secrets
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api import problems
+from tenure._api.backend import ANY_FATE
+from tenure._postgresql import clock
+from tenure._postgresql.author import Author
+from tenure._postgresql.calls import Calls, new_id
+from tenure._postgresql.copy import Copy
+from tenure._postgresql.rows import FORMAT, Unknown
+from tenure._postgresql.servers import Servers
+from tenure._postgresql.tables import Tables
+from tenure._postgresql.troubles import STANDBY, Trouble
+from tenure._postgresql.upkeep import Upkeep
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.engine._runtime.machines import load_request_languages
+from tenure.errors import Closed, NewerFormat, OutcomeUnknown
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+    from tenure._postgresql.address import Address
+    from tenure._postgresql.calls import Call
+    from tenure._postgresql.tables import Offer, Reply, Snapshot
+    from tenure._store.machine import KeyValueMachine
+    from tenure.errors import TenureError
+
+__all__ = ["Instance", "Terms"]
+
+logger = logging.getLogger("tenure.postgresql")
+
+FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
+BACK_OFF_S = 0.2  # after an append that the server has not taken
+REMEMBERED_S = 1.0  # for which a trouble explains timeouts although statements succeed
+randomly = secrets.SystemRandom().uniform
+
+
+class Terms(NamedTuple):
+    """The checked arguments of a store."""
+
+    address: Address
+    prefixes: tuple[bytes, ...]
+    failover_pause_s: float
+
+
+class Instance:
+    """Background thread only, except for `diagnosis` and for reading attributes.
+
+    Attributes:
+        trouble: the last one; None once a statement has succeeded after it.
+        counts: of events, for the metrics.
+        on_change: called after rows were applied, and before any caller hears of them.
+    """
+
+    def __init__(self, terms: Terms, machine: KeyValueMachine) -> None:
+        load_request_languages()
+        self.terms = terms
+        self.copy = Copy(machine, terms.prefixes)
+        self.tables = Tables(terms.address)
+        self.upkeep = Upkeep(self.tables)
+        self.calls = Calls()
+        self.trouble: Trouble | None = None
+        self.counts = collections.Counter[str]()
+        self.on_change: Callable[[], object] | None = None
+        self._time = clock.GroupTime()
+        self.author = Author(self.copy, self.calls, self._time, self.upkeep)
+        self._servers = Servers()
+        self._id = new_id()
+        self._has_reached_end = False  # on this connection
+        self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
+        self._last_trouble: tuple[float, str] = (-math.inf, "")
+        self._failures = 0  # in a row
+        self._retry_at = self._append_at = 0.0
+        self._task: asyncio.Task[None] | None = None
+        self._rest: asyncio.Future[None] | None = None
+
+    def add(self, call: Call) -> None:
+        """Serve a call."""
+        if self._end is not None:
+            call.end(self._end())
+            return
+        if call.leases:
+            self.copy.leases.want(call.leases)
+        self.calls.add(call)
+        self._wake()
+
+    def forsake(self, call: Call) -> None:
+        """See `Calls.forsake`."""
+        self.calls.forsake(call)
+        self._wake()
+
+    def diagnosis(self) -> str:
+        """Return what keeps calls from being answered, as a suffix for an error message."""
+        noted_at, text = self._last_trouble
+        if self.trouble is None and now_s() > noted_at + REMEMBERED_S:
+            ledger = self.copy.ledger
+            if ledger is not None and any(one.state is one.State.CLOSING for one in ledger.prefixes.copy().values()):
+                text = "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: allow more"
+            else:
+                text = (
+                    "the server is slow or silent"
+                    if ledger or not self.counts["pieces"]
+                    else "its copy is being loaded"
+                )
+        return f"; {self.terms.address}: {text}"
+
+    async def finish(self) -> None:
+        """Wait for the writes and the snapshot that are under way, unless the server is in trouble."""
+        while self._task is not None and self.trouble is None:
+            if not self.upkeep.is_busy and all(call.waits_since != math.inf for call in self.calls.front()[0]):
+                return
+            await asyncio.sleep(0.005)
+
+    async def close(self) -> None:
+        """End all calls and the connection."""
+        self._stop(lambda: Closed("the store is closed"))
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        self.tables.disconnect()
+
+    def _stop(self, error: Callable[[], TenureError]) -> None:
+        self._end = error
+        self.copy.doubt()
+        self.upkeep.give_up()
+        for call in [*self.calls.reads, *self.calls.writes.values()]:
+            self.calls.end(call, OutcomeUnknown(f"{error()}: {ANY_FATE}") if call.is_sent else error())
+
+    # -------------------------------------------------------------------------------------------------------- the task
+
+    def _wake(self) -> None:
+        if self._task is None and self._end is None:
+            self._task = background().spawn(self._serve())
+        elif self._rest is not None and not self._rest.done():
+            self._rest.set_result(None)
+
+    async def _serve(self) -> None:
+        try:
+            while self._end is None:
+                due_at = await self._try_step()
+                if (pause_s := due_at - now_s()) <= 0:
+                    continue
+                if due_at == math.inf and not (pause_s := self.tables.usable_for_s()):
+                    return
+                if self.copy.shown.tidy():
+                    pause_s = 0
+                await self._sleep(pause_s)
+        finally:
+            self._task = None
+            self.tables.disconnect()
+
+    async def _sleep(self, pause_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        self._rest = loop.create_future()
+        timer = loop.call_later(pause_s, self._wake)
+        try:
+            await self._rest
+        finally:
+            timer.cancel()
+            self._rest = None
+
+    async def _try_step(self) -> float:
+        try:
+            return await self._step()
+        except Trouble as trouble:
+            self._note(trouble)
+        except MemoryError:
+            self._note(Trouble("this process has no memory for its copy: give it more, or delete keys"))
+        except Unknown as unknown:
+            address = str(self.terms.address)
+            message = f"{address} has {unknown}, which this release of tenure does not know: upgrade this instance"
+            problems.log(logger, logging.ERROR, "%s", message)
+            self._stop(lambda: NewerFormat(message, path=address, found=FORMAT + 1, supported=FORMAT))
+        return 0.0
+
+    def _note(self, trouble: Trouble) -> None:
+        self.counts["failures"] += 1
+        if str(trouble) != self._last_trouble[1] or (self.trouble is None and now_s() > self._last_trouble[0] + 60):
+            problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, trouble)
+        self.trouble, self._last_trouble = trouble.with_traceback(None), (now_s(), str(trouble))
+        self._has_reached_end = False
+        self._retry_at = now_s() + min(FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S) * randomly(
+            0.5, 1
+        )
+        self._failures += 1
+
+    async def _step(self) -> float:
+        """Do what is due. Returns when more will be."""
+        own, due_at = self.calls.front()
+        if now_s() < self._retry_at:
+            return max(due_at, self._retry_at)
+        if not self.tables.usable_for_s() or self.copy.ledger is None:
+            if due_at > now_s() and not (self.upkeep.is_busy and self.copy.ledger is not None):
+                return due_at
+            await self._prepare()
+            return 0.0
+        offer = None
+        if self._has_reached_end and self._time.is_known:
+            offer = self._offer(own)
+            if own and offer is None:
+                due_at = self.calls.front()[1]
+        if is_due := offer is not None or due_at <= now_s():
+            await self._exchange(offer)
+        if self.upkeep.is_busy:
+            await self.upkeep.step()
+            return 0.0
+        return 0.0 if is_due else due_at
+
+    def _offer(self, own: list[Call]) -> Offer | None:
+        if now_s() < self._append_at:
+            for call in own:
+                call.due_at = self._append_at
+            return None
+        if self._needs_epoch():
+            return (
+                self.author.epoch(self._servers.present, int(self.terms.failover_pause_s * 1000))
+                if own or self.calls.reads
+                else None
+            )
+        return self.author.offer(own)
+
+    def _needs_epoch(self) -> bool:
+        assert self.copy.ledger is not None
+        return self.copy.ledger.epoch.server[:2] != self._servers.present[:2] or self.copy.has_gone_back
+
+    # --------------------------------------------------------------------------------------------------------- loading
+
+    async def _prepare(self) -> None:
+        """Connect, and load a copy if there is none."""
+        self._has_reached_end = False
+        if not self.tables.usable_for_s():
+            await self.tables.connect()
+            self.counts["connections"] += 1
+        if self.copy.ledger is not None:
+            return
+        sent = clock.now()
+        exists = await self.tables.exist()
+        self._time.note_round_trip(sent, clock.now())
+        if not exists and not self.counts["loads"]:
+            await self.tables.create()
+        await self._meet_server()
+        snapshot = await self.tables.newest_snapshot()
+        await self.copy.load(*snapshot[:2], snapshot.summary, self._pieces(snapshot) if snapshot.pieces else None)
+        self._time.forget()
+        self.counts["loads"] += 1
+
+    async def _pieces(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
+        for number in range(snapshot.pieces):
+            yield await self.tables.piece(snapshot, number)
+            self.counts["pieces"] += 1
+
+    async def _meet_server(self) -> None:
+        try:
+            self._servers.accept(await self.tables.server())
+        except Trouble:
+            self.tables.disconnect()
+            raise
+
+    # --------------------------------------------------------------------------------------------------- one statement
+
+    async def _exchange(self, offer: Offer | None) -> None:
+        ledger, writes = self.copy.ledger, self.calls.writes
+        assert ledger is not None
+        carried = [] if offer is None else [writes[one] for one in offer.requests() if one in writes]
+        first = [call for call in carried if not call.is_sent]
+        if withdrawn := [call for call in first if not call.mark_sent()]:
+            for call in first:
+                self.calls.forsake(call) if call in withdrawn else call.mark_unsent()
+            return
+        fenced, sent = [*self.calls.reads, *writes.values()], clock.now()
+        try:
+            if offer is None:
+                reply = await self.tables.tail(ledger.number, ledger.hash)
+            else:
+                reply = await self.tables.exchange(ledger.number, ledger.hash, self._servers.present, self._id, offer)
+        except Trouble as trouble:
+            if offer is not None and trouble.state is not None:
+                self._note_refusal(trouble, first)
+            raise
+        arrived = clock.now()
+        if offer is not None:
+            self._note_fate(offer, reply, first)
+        self.author.hear(offer, reply)
+        if await self._follow(offer, reply):
+            self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
+            self._has_reached_end = True
+            if not self._needs_epoch():
+                await self._confirm(sent, fenced)
+
+    def _note_refusal(self, trouble: Trouble, first: list[Call]) -> None:
+        """The server has rolled the statement back. Reads go on meanwhile."""
+        self._append_at = now_s() + BACK_OFF_S * randomly(0.25, 1)
+        for call in first:
+            call.mark_unsent()
+            if trouble.error is not None:
+                self.calls.end(call, trouble.error(f"{self.terms.address}: {trouble}"))
+
+    def _note_fate(self, offer: Offer, reply: Reply, first: list[Call]) -> None:
+        has_lost, is_heard = reply.fate in {b"beaten", b"mistimed"}, reply.outcome in {b"end", b"more"}
+        posted = {post.id for topic, post in offer.posts if is_heard and (topic or has_lost)}
+        for request in offer.requests():
+            if (call := self.calls.writes.get(request)) is not None:
+                call.has_lost |= has_lost
+                call.posted_at = now_s() if request in posted else call.posted_at
+        for call in first:
+            if call.id not in posted and not (reply.has_won and call.id in offer.carried):
+                call.mark_unsent()
+        if posted:
+            self.upkeep.note_posts(len(posted), reply.clock_ms)
+        if offer.body:
+            self.counts["appends" if reply.has_won else "conflicts"] += 1
+            if reply.has_won or reply.fate == b"mistimed":
+                self._time.note_append(was_in_time=reply.has_won)
+
+    async def _follow(self, offer: Offer | None, reply: Reply) -> bool:
+        """Apply the rows of a reply. Returns whether they end the log."""
+        self._has_reached_end = False
+        if reply.outcome == b"standby":
+            self.tables.disconnect()
+            raise Trouble(STANDBY)
+        if reply.identity != self._servers.present.identity:
+            await self._meet_server()
+            return False
+        if reply.outcome in {b"cut", b"lost"}:
+            self._drop_copy(is_lost=reply.outcome == b"lost")
+            return False
+        ledger = self.copy.ledger
+        assert ledger is not None
+        attempt, answers = ledger.attempt, {}
+        try:
+            for body in [offer.body] if offer is not None and reply.has_won else reply.bodies():
+                row = self.copy.apply(body)
+                answers.update(row.answers)
+                self.counts["rows"] += 1
+                self.counts["epochs"] += row.epoch is not None
+        finally:
+            if self.on_change is not None:
+                self.on_change()
+            for request in answers.keys() & self.calls.writes.keys():
+                self.calls.answer(self.calls.writes[request], answers[request])
+        if reply.has_won and ledger.last.attempt:
+            self.upkeep.save(ledger, self.copy.driver)
+        elif reply.has_won and attempt is not None and ledger.attempt is None:
+            self.upkeep.check(attempt[0])
+        return reply.outcome == b"end"
+
+    async def _confirm(self, sent: clock.Instant, fenced: list[Call]) -> None:
+        """The copy has all rows that were committed before `sent`."""
+        copy = self.copy
+        if copy.driver is not copy.shown:
+            await copy.show()
+            if self.on_change is not None:
+                self.on_change()
+        if self._time.is_known:
+            copy.shown.set_clock(self._time.ahead_of_lease_ns)
+        copy.confirm(sent)
+        if self.trouble is not None and self._failures > 1:
+            problems.log(logger, logging.INFO, "%s is reached again", self.terms.address)
+        self.trouble, self._failures = None, 0
+        for call in fenced:
+            call.is_fenced = True
+            if call in self.calls.reads:
+                if not call.request:
+                    self.calls.end(call, b"")
+                elif self._time.is_known:
+                    self.author.read(call)
+
+    def _drop_copy(self, *, is_lost: bool) -> None:
+        """Rule 20. A lock's request may be evaluated twice, so it goes on."""
+        assert self.copy.ledger is not None
+        if is_lost:
+            self.counts["losses"] += 1
+            text = (
+                "%s has gone back: PostgreSQL has lost row %d and perhaps earlier ones, with their acknowledged writes"
+            )
+            problems.log(logger, logging.ERROR, text, self.terms.address, self.copy.ledger.number)
+        self.copy.drop(is_lost=is_lost)
+        for call in list(self.calls.writes.values()):
+            call.is_fenced, call.due_at, call.posted_at = False, 0.0, -math.inf
+            if call.is_sent and call.lock is not None:
+                call.is_in_doubt = True
+            elif call.is_sent:
+                self.calls.end(
+                    call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
+                )
+        if is_lost:
+            raise Trouble("its log has gone back, and is loaded again; if that repeats, it is damaged: restore it")

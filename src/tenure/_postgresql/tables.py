@@ -1,0 +1,287 @@
+"""`Tables`: the statements of one store. `schema.sql` has its tables and functions.
+
+Only numbers, base64 and the checked name of the schema become part of a statement.
+"""
+
+from __future__ import annotations
+
+from binascii import a2b_base64, b2a_base64
+from importlib import resources
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._postgresql.address import schema_of
+from tenure._postgresql.connection import SILENCE_S, Connection
+from tenure._postgresql.rows import Post, Server
+from tenure._postgresql.troubles import STANDBY, Trouble
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from tenure._postgresql.address import Address
+
+__all__ = ["Offer", "Reply", "Snapshot", "Tables", "script"]
+
+RENEWAL_S = 60.0  # of the connection, so that it follows DNS (rule 21)
+UPKEEP_S = 30.0  # for a statement that moves or deletes much
+KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
+CUT_ROWS = 5000  # in one statement
+WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
+
+
+def script(name: str, role: str | None = None) -> str:
+    """Return the SQL that creates a store. It also gives `role` all that an instance needs."""
+    plain = schema_of(name)
+    text = resources.files(__package__).joinpath("schema.sql").read_text()
+    text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain)
+    if role is not None:
+        quoted = '"' + role.replace('"', '""') + '"'
+        text += f'GRANT USAGE ON SCHEMA "{plain}" TO {quoted};\n'
+        text += f'GRANT SELECT, INSERT, DELETE ON ALL TABLES IN SCHEMA "{plain}" TO {quoted};\n'
+        text += f'GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA "{plain}" TO {quoted};\n'
+    return text
+
+
+def text_of(data: bytes) -> bytes:
+    return b2a_base64(data, newline=False)
+
+
+def list_of(numbers: Iterable[int]) -> bytes:
+    return b",".join([b"%d" % one for one in numbers])
+
+
+class Offer(NamedTuple):
+    """The arguments of `exchange_1`, which explains them. An empty body offers no row.
+
+    Attributes:
+        posts: each with its topic.
+        carried: the ids of all requests that the row answers.
+    """
+
+    body: bytes = b""
+    hash: bytes = b""
+    from_ms: int = 0
+    to_ms: int = 0
+    answered: Collection[int] = ()
+    topics: Collection[int] = ()
+    heeded: Collection[int] = ()
+    posts: Collection[tuple[int, Post]] = ()
+    carried: Collection[int] = ()
+
+    def requests(self) -> set[int]:
+        """The ids of all requests that the statement may tell the database of."""
+        return {*self.carried, *(post.id for _, post in self.posts)}
+
+
+class Reply(NamedTuple):
+    """What a statement has found.
+
+    Attributes:
+        fate: of the offered row: none, won, crowded (it has won, but posts were left out), beaten, mistimed or held.
+        outcome: of the log: end, more, cut, lost or standby.
+    """
+
+    fate: bytes
+    posted: bytes
+    outcome: bytes
+    clock_ms: int
+    identity: bytes
+    tail: bytes
+
+    @property
+    def has_won(self) -> bool:
+        """Whether the offered row is committed."""
+        return self.fate in {b"won", b"crowded"}
+
+    def bodies(self) -> Iterator[bytes]:
+        """The rows after the instance's last one."""
+        data, at = a2b_base64(self.tail), 0
+        while at < len(data):
+            first, at = at + 4, at + 4 + int.from_bytes(data[at : at + 4])
+            yield data[first:at]
+
+    def posts(self) -> list[Post]:
+        """Those of other instances that this release can evaluate."""
+        return [post for one in self.posted.split(b",") if one and (post := Post.decode(a2b_base64(one)))]
+
+
+class Snapshot(NamedTuple):
+    """The store after a row."""
+
+    number: int
+    hash: bytes
+    id: int
+    pieces: int
+    summary: bytes
+
+
+class Tables:
+    """For one task at a time. The calls raise `Trouble`.
+
+    Attributes:
+        statements: how many were sent.
+    """
+
+    def __init__(self, address: Address) -> None:
+        self.statements = 0
+        self._address = address
+        self._schema = b'"%b"' % address.schema.encode()
+        self._connection: Connection | None = None
+
+    def usable_for_s(self) -> float:
+        """How long the connection may still be used. Without one, it is 0."""
+        connection = self._connection
+        return 0 if connection is None or not connection.is_open else max(0, connection.made_at + RENEWAL_S - now_s())
+
+    async def connect(self) -> None:
+        """Replace the connection."""
+        self.disconnect()
+        self._connection = await Connection.to(self._address)
+
+    def disconnect(self) -> None:
+        """Close the connection, if there is one."""
+        if self._connection is not None:
+            self._connection.close()
+
+    async def _row(self, text: bytes, silence_s: float = SILENCE_S) -> list[bytes]:
+        """Return the fields of the first row, with empty ones for NULL. `@` stands for the schema."""
+        if self._connection is None or not self._connection.is_open:
+            raise Trouble("the server has closed the connection")
+        self.statements += 1
+        result = await self._connection.run(text.replace(b"@", self._schema), silence_s)
+        if result is None or not result.ntuples:
+            return []
+        return [result.get_value(0, column) or b"" for column in range(result.nfields)]
+
+    # --------------------------------------------------------------------------------------------------------- the log
+
+    async def tail(self, after: int, row_hash: bytes) -> Reply:
+        """Read what follows a row."""
+        (text,) = await self._row(b"SELECT @.tail_1(%d,'%b')" % (after, text_of(row_hash)))
+        outcome, clock_ms, identity, tail = text.split(b" ")
+        return Reply(b"none", b"", outcome, int(clock_ms), identity, tail)
+
+    async def exchange(self, after: int, row_hash: bytes, server: Server, author: int, offer: Offer) -> Reply:
+        """Append a row if it follows the last one, and post requests."""
+        posts = b",".join([
+            b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
+            for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
+        ])  # fmt: skip
+        (text,) = await self._row(
+            b"%bSELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b')"
+            % (WRITING, after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
+               text_of(offer.body), author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded), posts)
+        )  # fmt: skip
+        fate, posted, outcome, clock_ms, identity, tail = text.split(b" ")
+        return Reply(fate, posted, outcome, int(clock_ms), identity, tail)
+
+    # ------------------------------------------------------------------------------------------------------ the server
+
+    async def exist(self) -> bool:
+        """Whether the primary has the store."""
+        is_standby, exists = await self._row(b"SELECT pg_is_in_recovery(), to_regclass('@.log') IS NOT NULL")
+        if is_standby == b"t":
+            self.disconnect()
+            raise Trouble(STANDBY)
+        return exists == b"t"
+
+    async def create(self) -> None:
+        """Create the store, unless another instance is faster (rule 23)."""
+        await self._row(WRITING + script(self._address.name).encode(), UPKEEP_S)
+
+    async def server(self) -> Server:
+        """Some hosted servers do not tell their timeline."""
+        try:
+            identity, system, timeline = await self._row(
+                b"SELECT @.identity(), system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+                b" FROM pg_control_system()"
+            )
+        except Trouble as trouble:
+            if trouble.state is None:
+                raise
+            (identity,), system, timeline = await self._row(b"SELECT @.identity()"), b"0", b"0"
+        started_us, table = identity.split(b"/")
+        return Server(int(started_us), int(table), int(system), int(timeline, 16))
+
+    async def clock_ms(self) -> int:
+        """Read the database's clock."""
+        return int((await self._row(b"SELECT @.clock_ms()"))[0])
+
+    async def size_bytes(self) -> int:
+        """The space that the store takes on the server's disk."""
+        names = b"unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
+        return int((await self._row(b"SELECT sum(pg_total_relation_size('@.' || name)) FROM " + names))[0])
+
+    # ------------------------------------------------------------------------------------------------------- snapshots
+
+    async def newest_snapshot(self) -> Snapshot:
+        """A store has at least one."""
+        found = await self._row(
+            b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
+            b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
+        )
+        if not found:
+            raise Trouble("the store has no snapshot: wait for its restore to end, or restore all of its tables")
+        number, row_hash, snapshot_id, pieces, summary = found
+        return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
+
+    async def piece(self, snapshot: Snapshot, number: int) -> bytes:
+        """Read a piece of a dump."""
+        text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
+        if not (found := await self._row(text, UPKEEP_S)):
+            raise Trouble("a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables")
+        return a2b_base64(found[0])
+
+    async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
+        """Write the next piece, and return the snapshot with it."""
+        values = b"%d, %d, %d, decode('%b', 'base64')" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
+        await self._row(WRITING + b"INSERT INTO @.pieces VALUES (%b)" % values, UPKEEP_S)
+        return snapshot._replace(pieces=snapshot.pieces + 1)
+
+    async def add_snapshot(self, snapshot: Snapshot) -> None:
+        """List a snapshot, if its row and all its pieces are still there."""
+        await self._row(WRITING + listing(snapshot), UPKEEP_S)
+
+    async def begin_with(self, snapshot: Snapshot) -> None:
+        """Make a snapshot of row 1 the beginning of a store that no instance has used."""
+        values = b"1, decode('%b', 'base64'), ''" % text_of(snapshot.hash)
+        await self._row(
+            WRITING + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values + listing(snapshot)
+            + b"; SELECT 1 / count(*) FROM @.snapshots WHERE id = %d;" % snapshot.id  # an error undoes everything
+            + b"DELETE FROM @.snapshots WHERE n = 0; DELETE FROM @.log WHERE n = 0",
+            UPKEEP_S,
+        )  # fmt: skip
+
+    # ---------------------------------------------------------------------------------------------------------- upkeep
+
+    async def drop_old_snapshots(self) -> None:
+        """Rule 22. Each deletion finds its own bounds, since the server may change between two statements."""
+        await self._row(
+            WRITING + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
+            b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
+            b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots) AND id NOT IN (SELECT id FROM @.snapshots)"
+            % KEPT_MS,
+            UPKEEP_S,
+        )
+
+    async def cut_log(self) -> bool:
+        """Delete some rows before the oldest snapshot. Returns whether there may be more."""
+        (count,) = await self._row(
+            WRITING + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
+            b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % CUT_ROWS,
+            UPKEEP_S,
+        )
+        return int(count) == CUT_ROWS
+
+    async def drop_posts(self, from_ms: int, to_ms: int) -> None:
+        """Delete the posts that have ended in this interval of the database's clock."""
+        await self._row(WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), UPKEEP_S)
+
+
+def listing(snapshot: Snapshot) -> bytes:
+    return (
+        b"INSERT INTO @.snapshots SELECT n, %d, %d, @.clock_ms(), decode('%b', 'base64') FROM @.log"
+        b" WHERE n = %d AND hash = decode('%b', 'base64') AND (SELECT count(*) FROM @.pieces WHERE id = %d) = %d"
+        b" ON CONFLICT DO NOTHING"
+    ) % (snapshot.id, snapshot.pieces, text_of(snapshot.summary), snapshot.number, text_of(snapshot.hash),
+         snapshot.id, snapshot.pieces)  # fmt: skip

@@ -1,0 +1,16 @@
+from typing import Self, final
+
+from typing_extensions import disjoint_base
+
+@disjoint_base
+class OfStore: ...
+
+@final
+class Pieces(OfStore):
+    def __iter__(self) -> Self: ...
+    def __next__(self) -> bytes: ...
+
+@final
+class Loading(OfStore):
+    def feed(self, piece: bytes) -> None: ...
+    def end(self) -> None: ...

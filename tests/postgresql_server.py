@@ -1,0 +1,189 @@
+"""Real PostgreSQL servers and PgBouncers for tests, on loopback. Each has a database `app` that the role `app` owns.
+
+`TENURE_POSTGRESQL` names the folder of PostgreSQL's programs; by default it is Debian's newest.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import functools
+import itertools
+import os
+import pwd
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+from tests.ports import free_port
+
+HOW = "install PostgreSQL and PgBouncer (apt-get install postgresql pgbouncer), or set TENURE_POSTGRESQL"
+PASSWORD = "s3cret-of-app"
+SHARED = "tenure-tests-shared"  # in the command line of the server that all tests of a process use
+SETTINGS = {
+    "listen_addresses": "127.0.0.1",
+    "unix_socket_directories": "",
+    "shared_buffers": "32MB",
+    "wal_keep_size": "64MB",
+}
+ACCESS = "host all guarded 127.0.0.1/32 scram-sha-256\nhost all,replication all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n"
+names = (f"s{os.getpid()}_{number}" for number in itertools.count())
+
+
+def missing(what):
+    """CI installs everything, so a skip there would hide a fault."""
+    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{what} is missing: {HOW}")
+
+
+def programs() -> Path:
+    pytest.importorskip("psycopg")
+    if given := os.environ.get("TENURE_POSTGRESQL"):
+        return Path(given)
+    found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda one: int(one.parts[-3]))
+    return found[-1].parent if found else missing("PostgreSQL")
+
+
+def unprivileged(*command):
+    """PostgreSQL refuses to run as root. Its processes end with the thread that has started them."""
+    user = pwd.getpwnam("nobody")
+    change = [f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"] if os.getuid() == 0 else []
+    return ["setpriv", *change, "--pdeathsig=QUIT", *map(str, command)]
+
+
+def environment():
+    return {"PATH": os.environ["PATH"], "LC_ALL": "C"}  # without a sanitizer's library
+
+
+def new_folder(parent=None) -> Path:
+    folder = Path(tempfile.mkdtemp(prefix="tenure-postgresql-", dir=parent))
+    if os.getuid() == 0:
+        shutil.chown(folder, "nobody")
+    return folder
+
+
+def run(*command):
+    subprocess.run(unprivileged(*command), check=True, stdout=subprocess.DEVNULL, cwd="/", env=environment())
+
+
+def url_of(port, user="app", database="app"):
+    return f"postgresql://{user}@127.0.0.1:{port}/{database}?sslmode=disable&gssencmode=disable"
+
+
+def await_answer(url, process, log):
+    import psycopg
+
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            return psycopg.connect(url).close()
+        except psycopg.OperationalError:
+            assert process.poll() is None, log.read_text()
+            assert time.monotonic() < deadline, log.read_text()
+            time.sleep(0.02)
+
+
+class Server:
+    """A running primary, or a standby of `source`, which it reaches at the port `via`."""
+
+    def __init__(self, source=None, *, via=None, parent=None, **settings):
+        self.port, self.folder = free_port(), new_folder(parent)
+        self.data, self.log = self.folder / "data", self.folder / "log"
+        self.url = url_of(self.port)
+        self._settings = SETTINGS | settings
+        self.process = None
+        if source is None:
+            run(programs() / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "--no-sync")
+            (self.data / "pg_hba.conf").write_text(ACCESS)
+        else:
+            address = ("-h", "127.0.0.1", "-p", via or source.port, "-U", "postgres")
+            run(programs() / "pg_basebackup", "-D", self.data, *address, "-R", "-c", "fast", "--no-sync")
+        self.start()
+        if source is None:
+            self.sql("CREATE ROLE app LOGIN", database="postgres")
+            self.sql(f"CREATE ROLE guarded LOGIN PASSWORD '{PASSWORD}' IN ROLE app", database="postgres")
+            self.sql("CREATE DATABASE app OWNER app", database="postgres")
+
+    def start(self):
+        options = [word for name, value in self._settings.items() for word in ("-c", f"{name}={value}")]
+        with self.log.open("ab") as log:
+            command = unprivileged(programs() / "postgres", "-D", self.data, "-p", self.port, *options)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd="/", env=environment())
+        await_answer(url_of(self.port, "postgres", "postgres"), self.process, self.log)
+
+    def crash(self):
+        """Stop it without a checkpoint."""
+        if self.process is not None:
+            self.process.send_signal(signal.SIGQUIT)
+            self.process.wait(60)
+
+    def promote(self):
+        self.sql("SELECT pg_promote()")
+
+    def set(self, name, value):
+        self.sql(f"ALTER SYSTEM SET {name} = '{value}'")
+        self.sql("SELECT pg_reload_conf()")
+
+    def sql(self, text, *values, database="app"):
+        """Run a statement as the superuser, and return its rows."""
+        import psycopg
+
+        with psycopg.connect(url_of(self.port, "postgres", database), autocommit=True) as connection:
+            cursor = connection.execute(text, values or None)
+            return cursor.fetchall() if cursor.description else None
+
+    def tool(self, name, *arguments):
+        """Run a client such as `pg_dump` on the database."""
+        run(programs() / name, "-h", "127.0.0.1", "-p", self.port, "-U", "postgres", "-d", "app", *arguments)
+
+    def close(self):
+        self.crash()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+
+@functools.cache
+def shared_server() -> Server:
+    """One for all tests of this process that leave it intact. Each of them uses a store of its own."""
+    server, pid = Server(cluster_name=SHARED, fsync="off", max_connections=200), os.getpid()
+    atexit.register(lambda: os.getpid() == pid and server.close())
+    return server
+
+
+def new_name() -> str:
+    return next(names)
+
+
+def new_store() -> str:
+    """Return the URL of an empty store."""
+    return f"{shared_server().url}&name={new_name()}"
+
+
+@contextlib.contextmanager
+def bouncer(server, size=3):
+    """Yield the URL of a PgBouncer in transaction mode."""
+    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin") or missing("PgBouncer")
+    port, folder = free_port(), new_folder()
+    (folder / "users").write_text('"app" ""\n')
+    (folder / "settings").write_text(
+        f"[databases]\napp = host=127.0.0.1 port={server.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
+        f"listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = {folder / 'users'}\n"
+        f"pool_mode = transaction\ndefault_pool_size = {size}\nmax_client_conn = 1000\nserver_login_retry = 0.2\n"
+    )
+    with (folder / "log").open("wb") as log:
+        process = subprocess.Popen(unprivileged(program, folder / "settings"), stderr=log, cwd="/", env=environment())
+    try:
+        await_answer(url_of(port), process, folder / "log")
+        yield url_of(port)
+    finally:
+        process.kill()
+        process.wait()
+        shutil.rmtree(folder, ignore_errors=True)
