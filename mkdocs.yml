@@ -61,6 +61,7 @@ nav:
   - Overview: index.md
   - Start:
       - getting-started.md
+      - configuration.md
       - python-api.md
       - guarantees.md
       - workers.md

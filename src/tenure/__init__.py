@@ -92,8 +92,6 @@ if not TYPE_CHECKING:  # a type checker would accept every misspelt name
             return import_module(f"tenure.{name}")
         if name not in _MODULE_OF:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        if name == "open":
-            import_module("tenure._installation").require_compiled_core()
         return getattr(import_module(_MODULE_OF[name]), name)
 
 

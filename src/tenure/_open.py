@@ -1,4 +1,7 @@
-"""`open`: a replicated key-value store in one call. Importing this module loads the compiled core."""
+"""`open`: a store in one call, over the way that its first argument names.
+
+Compiled code is loaded only for a member, so that a URL of members also works where no member can run.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,12 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tenure._reopener import Reopener
+from tenure._configuration.values import location_of
+from tenure._configuration.variables import client_password, variable
+from tenure._installation import require_compiled_core
+from tenure._urls import MembersUrl, PostgresqlUrl
+from tenure.config import checked_config, refuse
 from tenure.engine._arguments import MemberArguments
-from tenure.engine._directory.names import directory_named
-from tenure.engine._opening import open_engine
 from tenure.store import Store
 
 if TYPE_CHECKING:
@@ -17,6 +22,7 @@ if TYPE_CHECKING:
     import uuid
     from collections.abc import Mapping, Sequence
 
+    from tenure._configuration.values import Value
     from tenure.config import Config
     from tenure.engine._network.front_ends import FrontEndFactory
 
@@ -24,7 +30,7 @@ __all__ = ["open", "open_member"]
 
 
 def open(  # noqa: A001 - as in shelve, dbm and gzip
-    directory: str | os.PathLike[str],
+    directory: Value | None = None,
     *,
     cluster: str | uuid.UUID | None = None,
     member_id: int | None = None,
@@ -38,7 +44,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     config: Config | None = None,
     shared: bool = False,
 ) -> Store:
-    """Open a replicated store. Its member keeps its data in `directory`, which is made if it does not exist.
+    """Open a store: in a directory, as the member that a settings file describes, or at a URL.
 
     With only a directory, the store is a group of one member, ready for writes. Members of a larger group return before
     they know a leader, so that you can start them in any order.
@@ -47,7 +53,9 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     address for them, `cluster="tenure", members={1: "10.0.0.1:7101"}`; docs/getting-started.md shows the rest.
 
     Args:
-        directory: the directory of this member, which no other member uses. `~` is expanded, and a URL is refused.
+        directory: the directory of this member, which is made if it does not exist; or its settings file, "*.toml"; or
+            a URL of running members, "tenure://host:port,host:port"; or one of PostgreSQL. None: the variable
+            `TENURE_URL`. docs/configuration.md has the forms, and the variables for the other arguments.
         cluster: the cluster's name, the same for all members.
         member_id: the id of this member; None: 1.
         members: the address of every member by id, this one included, as "host:port"; a host may be a name.
@@ -61,10 +69,12 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         config: the settings of this member.
         shared: whether other processes of this machine may open the directory, too. The first one holds the member,
             and the others attach to it. They take the arguments that they leave out from it. Changed arguments apply
-            once no process with the old ones is left. See docs/workers.md.
+            once no process with the old ones is left. See docs/workers.md. A URL of members needs no sharing, and
+            accepts it.
 
     Raises:
         InvalidArgument: an argument has no valid value, or names another member than the shared one.
+        CredentialsError: a file with a password or a certificate cannot be used.
         DirectoryLocked: the directory is open already, in this or another process, and one of the two does not share.
         StorageError: the directory cannot be used, and nothing in it was changed.
         AddressUnavailable: the member cannot listen on an address.
@@ -81,18 +91,57 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         admin_token=admin_token,
         config=config,
     )
-    directory = directory_named(directory)
+    location = location_of(directory)
+    if isinstance(location, MembersUrl):
+        return open_members_url(location, arguments)
+    if isinstance(location, PostgresqlUrl):
+        return open_postgresql_url(location, arguments, shared=shared)
+    require_compiled_core()
+    from tenure._configuration.members import member_of
+
+    path, arguments = member_of(location, arguments)
     if not shared:
-        return open_member(directory, arguments)
+        return open_member(path, arguments)
     from tenure._shared.store import SharedStore
 
-    return SharedStore(directory, arguments)
+    return SharedStore(path, arguments)
+
+
+def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:
+    """Connect to members that run elsewhere. Of `config`, only the timeout of calls concerns a client."""
+    from tenure._remote.store import connect
+
+    refuse_member_arguments(given, but=("config", "redis_password"))
+    return connect(
+        url.addresses,
+        password=given.redis_password or url.password or client_password(),
+        tls=url.uses_tls and (url.ca_file or variable("ca") or True),
+        timeout=url.timeout_s or checked_config(given.config).call_timeout_s,
+    )
+
+
+def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, *, shared: bool) -> Store:
+    """Open a store in PostgreSQL."""
+    refuse_member_arguments(given, but=("config",))
+    raise refuse("url", "this build cannot keep a store in PostgreSQL")
+
+
+def refuse_member_arguments(given: MemberArguments, *, but: tuple[str, ...]) -> None:
+    for name, value in vars(given).items():
+        if value is not None and name not in but:
+            raise refuse(
+                name,
+                "describes a member, but a store at a URL has none in this process: "
+                "move it to a settings file or a variable, so that the program runs with every kind of value",
+            )
 
 
 def open_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
+    from tenure._reopener import Reopener
+
     store = start_member(directory, given, front_ends)
     Reopener(store, partial(start_member, store.engine.directory, given, front_ends))  # the store keeps it
     return store
@@ -101,6 +150,8 @@ def open_member(
 def start_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory]
 ) -> Store:
+    from tenure.engine._opening import open_engine
+
     engine = open_engine(directory, given, front_ends)
     try:
         store = Store(engine)

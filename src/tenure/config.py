@@ -170,6 +170,8 @@ class Config:
         secret_file: The file with the secret that all members share, made by `tenure secret`. Members use it to
             recognise each other and to encrypt their connections. With several lines, the member presents the first
             secret and accepts all. Values: a path.
+        secret: The secret itself, in place of `secret_file`, for platforms that provide secrets as variables. It has
+            the text that the file would have. Values: text, without `secret_file`.
         certificate_file: The file with this member's certificate, followed by any intermediate certificates. Redis
             clients, DynamoDB clients and the admin endpoint are then served by TLS. Without `secret_file`, members use
             it among themselves, too. Values: a path, together with `key_file`.
@@ -214,6 +216,7 @@ class Config:
     upgrade_trial_s: float = 86_400.0
     replace_lost_members: bool = True
     secret_file: str | None = None
+    secret: str | None = dataclasses.field(default=None, repr=False)
     certificate_file: str | None = None
     key_file: str | None = None
     authority_file: str | None = None
@@ -318,6 +321,9 @@ class Config:
                 object.__setattr__(self, field, name := os.fspath(name))
             if name is not None and (not isinstance(name, str) or not name):
                 raise refuse(field, f"{name!r} is not a file name")
+        secret: object = self.secret
+        if secret is not None and (not isinstance(secret, str) or self.secret_file is not None):
+            raise refuse("secret", "must be text, and cannot be combined with secret_file")
         if (self.certificate_file is None) != (self.key_file is None):
             lacking = "key_file" if self.key_file is None else "certificate_file"
             raise refuse(lacking, "a certificate and its key must be given together")
@@ -325,7 +331,8 @@ class Config:
     @property
     def members_are_known(self) -> bool:
         """Whether members authenticate each other, by a secret or by certificates."""
-        return self.secret_file is not None or (self.certificate_file is not None and self.authority_file is not None)
+        has_secret = self.secret_file is not None or self.secret is not None
+        return has_secret or (self.certificate_file is not None and self.authority_file is not None)
 
     @property
     def tick_ns(self) -> int:

@@ -18,9 +18,9 @@ PROGRAM = """
 import sys
 import tenure
 
-with tenure.connect(sys.argv[1]) as store:
+with tenure.connect(sys.argv[1]) as store, tenure.open(f"tenure://{sys.argv[1]}") as same:
     store["greeting"] = b"hello"
-    mistyped: str = store["greeting"]
+    mistyped: str = same["greeting"]
     print(mistyped)
 tenure.open("data")
 """

@@ -15,7 +15,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, key_reads, own_writes
+from tenure._api import commands, key_reads, own_writes, readiness
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
     REQUIRED,
@@ -132,6 +132,10 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         return key_reads.items(
             self._groups, timeout, max_age, prefix=prefix, start=start, stop=stop, reverse=reverse, limit=limit
         )
+
+    def is_ready(self, *, timeout: Duration = 1.0) -> bool:
+        """Whether a linearizable read succeeds within `timeout`, for a readiness check. If not, it logs the cause."""
+        return readiness.is_ready(self._groups, timeout)
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -474,6 +478,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
             yield pair
             if number % BREATH == 0:
                 await asyncio.sleep(0)
+
+    async def is_ready(self, *, timeout: Duration = 1.0) -> bool:  # noqa: ASYNC109
+        """As `KeyValue.is_ready`."""
+        return await readiness.is_ready_async(self._groups, timeout)
 
     # ------------------------------------------------------------------------------------------------------ writes
 

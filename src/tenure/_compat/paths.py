@@ -31,6 +31,7 @@ RECORDED: dict[str, str | tuple[str, ...]] = {
 }
 
 MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
+    "tenure.cli.settings": "tenure._configuration.settings_file",
     "tenure.coordinator.adapter_store": "tenure.adapters.space",
     "tenure.coordinator.alarm": ("tenure._api.watchers",),
     "tenure.coordinator.arguments": "tenure.engine._arguments",

@@ -68,7 +68,7 @@ def start_admin(engine: NativeEngine, coordinator: Coordinator, given: MemberArg
     return start_endpoint(
         engine,
         coordinator,
-        address,
+        given.admin_listen or address,
         token=given.admin_token,
         certificate=certificate_of(engine.config),
         insecure=engine.config.insecure,

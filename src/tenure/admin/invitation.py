@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["NOT_SHARED", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
-NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", *CREDENTIAL_FILES})
+NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
 
 
 def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:

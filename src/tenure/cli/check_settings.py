@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Any
 
-from tenure.cli.settings import member_tables, parse_settings
+from tenure._configuration.settings_file import member_tables, parse_settings
 from tenure.engine._membership.placement import member_addresses
 from tenure.engine._network.addresses import parse_dial_address, split
 from tenure.engine._network.credentials import Credentials
@@ -19,7 +19,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure.cli.settings import Settings
+    from tenure._configuration.settings_file import Settings
 
 __all__ = ["checked_members"]
 

@@ -22,10 +22,10 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any
 
+from tenure._configuration.settings_file import MemberAddresses, Settings, config_table, parse_config, parse_settings
 from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
 from tenure.admin.invitation import NOT_SHARED, invitation_of
-from tenure.cli.settings import MemberAddresses, Settings, config_table, parse_config, parse_settings
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import is_fresh

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import click
 
+from tenure._configuration.variables import variable
 from tenure._core.clock import now_ns
 from tenure.errors import InvalidArgument, TenureError, Timeout
 
@@ -32,10 +33,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from types import FrameType
 
+    from tenure._configuration.settings_file import Settings
     from tenure._store.machine import KeyValueMachine
     from tenure.adapters.dynamodb import Server
     from tenure.cli.join import Joiner
-    from tenure.cli.settings import Settings
     from tenure.coordinator import Coordinator
     from tenure.engine import NativeEngine
 
@@ -170,12 +171,14 @@ def serve(
 ) -> None:
     """Run one member of a cluster, described by FILE (TOML), by options, or by both.
 
-    With --join, the member joins a running cluster: --id, --peer and --directory are all it needs.
+    With --join, the member joins a running cluster: --id, --peer and --directory are all it needs. Without FILE,
+    --member and --peer, $TENURE_URL and the other variables describe the member, as for `tenure.open`.
     """
+    from tenure._configuration.members import listen_flags
+    from tenure._configuration.settings_file import load, member_flag, parse_settings
     from tenure.cli.admin_options import read_token
     from tenure.cli.check_settings import checked_members
     from tenure.cli.join import joining_settings
-    from tenure.cli.settings import load, member_flag, parse_settings
 
     if check and join:
         raise click.UsageError("--check cannot be combined with --join, which gets its settings from the cluster")
@@ -190,7 +193,8 @@ def serve(
     if until_input_ends:
         threading.Thread(target=signals.follow_input, name="tenure-input", daemon=True).start()
     try:
-        table = {} if file is None else load(file)
+        takes_variables = file is None and not (members or peer or join) and variable("url") is not None
+        table = table_of_variables() if takes_variables else {} if file is None else load(file)
         flags: dict[str, Any] = {
             "member_id": member_id,
             "cluster": cluster,
@@ -209,6 +213,8 @@ def serve(
             "files": files,
             "overrides": dict(pair(text) for text in overrides),
         }
+        if takes_variables:
+            flags |= {name: flags[name] or value for name, value in listen_flags().items()}
         if check:
             for settings in checked_members(table, flags):
                 click.echo(f"member {settings.member_id} of {settings.cluster}: the settings are valid")
@@ -224,6 +230,16 @@ def serve(
     except TenureError as error:
         leave(f"tenure: {error}", EXIT_USELESS)
     sys.exit(member.run(signals))
+
+
+def table_of_variables() -> dict[str, Any]:
+    """The settings of the member that `TENURE_URL` names."""
+    from tenure._configuration.members import settings_table
+    from tenure._configuration.values import Directory, SettingsFile, location_of
+
+    if not isinstance(location := location_of(None), Directory | SettingsFile):
+        raise InvalidArgument("TENURE_URL: is a URL, but a member needs a directory or a settings file", field="file")
+    return settings_table(location)
 
 
 def pair(text: str) -> tuple[str, str]:

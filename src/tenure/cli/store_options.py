@@ -1,4 +1,4 @@
-"""How a command reaches the data: through a member's Redis address, or through a data directory on this machine.
+"""How a command reaches the data: through the value of `tenure.open`, a member's Redis address, or a data directory.
 
 Exit codes: 0 done; 1 no such key, refused or not reached; 2 a wrong command line; 3 the outcome is unknown.
 """
@@ -6,21 +6,25 @@ Exit codes: 0 done; 1 no such key, refused or not reached; 2 a wrong command lin
 from __future__ import annotations
 
 import functools
-import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
+from tenure._configuration import values
+from tenure._configuration.variables import client_password, variable
+from tenure._password_files import password_in
+from tenure._urls import MembersUrl, PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, trust
 from tenure.cli.directory_type import Directory
-from tenure.cli.password_files import password_in
+from tenure.config import refuse
 from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._configuration.values import Location
     from tenure.store import Store
 
 __all__ = ["with_store"]
@@ -32,6 +36,11 @@ FILE = click.Path(dir_okay=False, path_type=Path)
 def with_store(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options that find a store, pass it and the timeout to `command`, and turn errors into exit codes."""
 
+    @click.option(
+        "--url",
+        metavar="URL",
+        help="The store, as `tenure.open` takes it: a URL, a directory or a settings file. [default: $TENURE_URL]",
+    )
     @click.option(
         "--redis",
         "addresses",
@@ -60,6 +69,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
     )
     @functools.wraps(command)
     def run(
+        url: str | None,
         addresses: str | None,
         directory: Path | None,
         password_file: Path | None,
@@ -68,22 +78,75 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         **arguments: Any,
     ) -> None:
         is_typed = click.get_current_context().get_parameter_source("addresses") is ParameterSource.COMMANDLINE
-        if is_typed if directory is not None else addresses is None:
-            raise click.UsageError("Give either --redis or --directory.")
+        typed = [url is not None, is_typed, directory is not None]
+        if sum(typed) > 1 or not (any(typed) or addresses or variable("url")):
+            raise click.UsageError("Give either --redis or --directory or --url, or set TENURE_URL.")
+        if directory is not None:
+            location: Location = values.Directory(str(directory), takes_variables=False)
+        elif url is None and addresses is not None:
+            location = MembersUrl(tuple(addresses.split(",")), uses_tls=ca is not None)
+        else:
+            location = located(url)
         try:
-            if directory is not None:
-                run_in(directory, command, timeout, arguments)
+            if isinstance(location, values.SettingsFile):
+                location = described_by(location)
+            if isinstance(location, values.Directory):
+                run_in(Path(directory_of(location)), command, timeout, arguments)
+            elif isinstance(location, PostgresqlUrl):
+                with database(location, timeout) as store:
+                    command(store, timeout, **arguments)
             else:
-                with connection(addresses or "", password_file, ca, timeout) as store:
+                with connection(location, password_file, ca, timeout) as store:
                     command(store, timeout, **arguments)
         except Unauthorized as error:
             leave(f"tenure: {error} (see --password-file or ${PASSWORD_VARIABLE})", EXIT_REFUSED)
         except Timeout as error:
-            leave(f"tenure: {addresses}: {error}", EXIT_REFUSED)
+            place = f"{','.join(location.addresses)}: " if isinstance(location, MembersUrl) else ""
+            leave(f"tenure: {place}{error}", EXIT_REFUSED)
         except TenureError as error:
             leave(f"tenure: {error}", EXIT_UNKNOWN if isinstance(error, OutcomeUnknown) else EXIT_REFUSED)
 
     return run
+
+
+def located(url: str | None) -> Location:
+    """Interpret `--url`, or else `TENURE_URL`."""
+    try:
+        return values.location_of(url)
+    except TenureError as error:
+        raise click.BadParameter(str(error), param_hint="--url") from None
+
+
+def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
+    """Return the Redis addresses that a settings file lists, or else the directory of this machine's member."""
+    from tenure._configuration.members import settings_table
+    from tenure._configuration.settings_file import (
+        addresses,
+        config_table,
+        member_tables,
+        parse_settings,
+        redis_password,
+    )
+
+    table = settings_table(file)
+    members = [addresses(id, one) for id, one in member_tables(table.get("members", {})).items()]
+    if not (listed := tuple(one.redis for one in members if one.redis is not None)):
+        return values.Directory(str(parse_settings(table).directory), takes_variables=False)
+    config = config_table(table, None)
+    files = config if isinstance(config, dict) else {}
+    uses_tls = "certificate_file" in files
+    return MembersUrl(listed, redis_password(table, {}), uses_tls, files.get("authority_file") if uses_tls else None)
+
+
+def directory_of(location: values.Directory) -> str:
+    from tenure.engine._directory.names import directory_named
+
+    return directory_named(location.name)
+
+
+def database(url: PostgresqlUrl, timeout_s: float) -> Store:
+    """Open a store in PostgreSQL for one command."""
+    raise refuse("url", "this build cannot keep a store in PostgreSQL")
 
 
 def run_in(directory: Path, command: Callable[..., None], timeout_s: float, arguments: dict[str, Any]) -> None:
@@ -98,17 +161,18 @@ def run_in(directory: Path, command: Callable[..., None], timeout_s: float, argu
             leave(f"tenure: {directory}: {error}. {NO_MAJORITY}", EXIT_REFUSED)
 
 
-def connection(addresses: str, password_file: Path | None, ca: Path | None, timeout_s: float) -> Store:
+def connection(url: MembersUrl, password_file: Path | None, ca: Path | None, timeout_s: float) -> Store:
     """Connect as the options say."""
     from tenure._remote.store import connect
 
-    password = os.environ.get(PASSWORD_VARIABLE) or None
+    password = url.password or client_password()
     try:
         if password_file is not None:
             password = password_in(password_file.read_text(encoding="utf-8-sig"), password_file)
     except (OSError, UnicodeDecodeError) as error:
         raise click.BadParameter(f"cannot read {password_file}: {error}", param_hint="--password-file") from None
+    tls = url.uses_tls and (url.ca_file or trust(ca) or True)
     try:
-        return connect(addresses, password=password, tls=None if ca is None else trust(ca), timeout=timeout_s)
+        return connect(url.addresses, password=password, tls=tls, timeout=timeout_s)
     except InvalidArgument as error:
         raise click.BadParameter(str(error), param_hint="--redis") from None

@@ -21,7 +21,7 @@ IDENTITY = {"cluster", "member_id"}  # a directory keeps these for good
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class MemberArguments:
-    """See `tenure.open`. None: the argument was left out."""
+    """See `tenure.open`; only settings files and variables give the last three. None: the argument was left out."""
 
     cluster: str | uuid.UUID | None = None
     member_id: int | None = None
@@ -33,6 +33,9 @@ class MemberArguments:
     admin: str | Mapping[int, str] | None = None
     admin_token: str | None = None
     config: Config | None = None
+    learners: list[int] | None = None
+    io_threads: int | None = None
+    admin_listen: str | None = None
 
     def plain(self) -> dict[str, Any]:
         """Return the arguments that were given, as data that means the same in any process and working directory."""
@@ -83,7 +86,9 @@ def difference(name: str, here: Any, there: Any) -> str | None:
     if here == there or (name == "cluster" and cluster_uuid(here) == cluster_uuid(there)):
         return None
     if name == "config":
-        differing = (one for one in here if one in there and here[one] != there[one])
+        differing = [one for one in here if one in there and here[one] != there[one]]
+        if "secret" in differing:
+            return "secret differs from the one"
         return next((f"{one} is {here[one]!r} here, but {there[one]!r}" for one in differing), None)
     if name.endswith(("_password", "_token")):
         return "differs from the one"

@@ -43,10 +43,12 @@ def open_engine(
                 cluster_id=UNNAMED if given.cluster is None else given.cluster,
                 member_id=member_id,
                 members=free_addresses([member_id]) if members is None else members,
+                learners=given.learners or (),
                 listen=given.listen,
                 redis=given.redis,
                 redis_listen=given.redis_listen,
                 redis_password=given.redis_password,
+                io_threads=given.io_threads or 0,
                 config=given.config,
                 front_ends=front_ends,
             )

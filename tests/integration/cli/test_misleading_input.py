@@ -8,13 +8,13 @@ from click.testing import CliRunner
 
 import tenure
 import tenure.admin
+from tenure._configuration.settings_file import load, parse_settings
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.cli.app import app
-from tenure.cli.settings import load, parse_settings
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
 
-URL = "postgresql+psycopg://shop:sesame@db.invalid/shop"
+URL = "mysql+pymysql://shop:sesame@db.invalid/shop"
 ALONE = {"cluster": "shop", "members": {"1": {"peer": "127.0.0.1:7101"}}, "directory": "data"}
 
 

@@ -24,7 +24,7 @@ import yaml
 
 from certificates import Authority
 from names import Names, own_names
-from tenure.cli.settings import parse_settings
+from tenure._configuration.settings_file import parse_settings
 from tenure.engine._network.credentials import new_secret
 
 pytestmark = pytest.mark.timeout(120)

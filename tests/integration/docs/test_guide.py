@@ -27,6 +27,7 @@ from .documents import RELEASED, ROOT, Block, blocks, commands, examples, pages,
 DOCUMENTS = [
     "README.md",
     "docs/getting-started.md",
+    "docs/configuration.md",
     "docs/python-api.md",
     "docs/guarantees.md",
     "docs/workers.md",

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tenure.cli.settings import KNOWN, MemberAddresses
+from tenure._configuration.settings_file import KNOWN, MemberAddresses
 from tenure.config import Config
 from tenure.errors import InvalidArgument
 

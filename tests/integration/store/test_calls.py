@@ -65,6 +65,10 @@ def needs(way, request):
 # ---------------------------------------------------------------------------------------------------------------- keys
 
 
+def test_a_store_that_answers_is_ready(store):
+    assert store.is_ready(timeout=30) is True
+
+
 def test_set_get_and_delete(store):
     assert (store.get("a"), store.get("a", 5), store.exists("a")) == (None, 5, False)
     store.set("a", b"1")
@@ -346,7 +350,7 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
 
 
 NOT_FOR_JSON = {
-    *("append", "aio", "json", "state_hash", "close", "age", "version"),
+    *("append", "aio", "json", "state_hash", "is_ready", "close", "age", "version"),
     *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
     *("lock", "elected", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }

@@ -9,10 +9,10 @@ import uuid
 
 import pytest
 
+from tenure._configuration.settings_file import MemberAddresses, parse_settings
 from tenure.admin import AdminClient, AdminServer, MemberControl
 from tenure.cli import join
 from tenure.cli.join import Joiner, invitation_json, invite, joining_settings
-from tenure.cli.settings import MemberAddresses, parse_settings
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster

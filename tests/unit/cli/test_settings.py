@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tenure.cli.settings import load, member_flag, parse_settings
+from tenure._configuration.settings_file import load, member_flag, parse_settings
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import InvalidArgument
 

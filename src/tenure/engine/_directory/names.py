@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import logging
 import os
-import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._urls import SCHEME
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 logger = logging.getLogger("tenure.engine")
-
-SCHEME = re.compile(r"[A-Za-z][\w+.:-]+:(?=/)")  # one slash is enough, since `Path` drops the second
 
 
 def is_literal(name: str) -> bool:
@@ -63,11 +61,7 @@ def directory_named(
         )
         return str((folder / name).absolute())
     if scheme:
-        raise refuse(
-            "directory",
-            f"{first}//... is a URL, but the path of a folder is needed; "
-            "to use a store that runs elsewhere, call `tenure.connect`",
-        )
+        raise refuse("directory", f"{first}//... is a URL, but the path of a folder is needed here")
     expanded = os.path.expanduser(name)  # noqa: PTH111 - `Path` raises a RuntimeError for an unknown user
     if expanded == name:
         raise refuse("directory", f"{first} names no home directory on this machine: write the whole path")

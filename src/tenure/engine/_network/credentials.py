@@ -42,6 +42,7 @@ logger = logging.getLogger("tenure.engine")
 SECRET_BYTES = 32
 LEAST_CHARACTERS = 32  # long enough that a recorded handshake does not allow guessing the secret
 MAX_FILE_BYTES = 64 << 10
+DOCKER_MODE = 0o444
 POLL_S = 1.0
 REMEDY = "make one with `tenure secret`"
 BYTE_ORDER_MARK = "\ufeff"  # some editors start a file with it
@@ -53,7 +54,7 @@ def new_secret() -> str:
 
 
 def read_private(path: str | os.PathLike[str], field: str) -> str:
-    """Read a text file that must be accessible only to its owner and group.
+    """Read a text file that must be accessible only to its owner and group, unless it is a container's secret.
 
     Raises:
         CredentialsError: it cannot be read, or every user may read it.
@@ -65,7 +66,8 @@ def read_marked(path: str | os.PathLike[str], field: str) -> str:
     """`read_private`, with the byte-order mark where the file has one."""
     try:
         with Path(path).open("rb") as stream:
-            mode = os.fstat(stream.fileno()).st_mode
+            mode = stat.S_IMODE(os.fstat(stream.fileno()).st_mode)
+            is_mounted = bool(os.fstatvfs(stream.fileno()).f_flag & os.ST_RDONLY)
             content = stream.read(MAX_FILE_BYTES + 1)
         text = content.decode()
     except OSError as error:
@@ -74,7 +76,10 @@ def read_marked(path: str | os.PathLike[str], field: str) -> str:
         raise CredentialsError(
             f"{field}: {path} is not UTF-8 text: save it in that encoding", path=str(path), field=field
         ) from None
-    if mode & (stat.S_IROTH | stat.S_IWOTH):
+    # Docker and Kubernetes mount secrets read-only and readable by all, and no chmod can change them there.
+    if mode == DOCKER_MODE and not is_mounted:
+        logger.warning("%s: every user of this machine may read %s; outside a container, chmod 400 it", field, path)
+    elif mode & (stat.S_IROTH | stat.S_IWOTH) and not is_mounted:
         raise CredentialsError(
             f"{field}: every user of this machine may read {path}: chmod 600 {path}", path=str(path), field=field
         )
@@ -97,7 +102,11 @@ def read_secrets(path: str | os.PathLike[str]) -> list[str]:
     Raises:
         CredentialsError: the file cannot be read, every user may read it, or it holds no usable secret.
     """
-    text = read_marked(path, "secret_file")
+    return secrets_in(read_marked(path, "secret_file"), "secret_file", str(path))
+
+
+def secrets_in(text: str, field: str, path: str | None = None) -> list[str]:
+    """`read_secrets` for the text of a file, or of a setting."""
     lines = [line.strip() for line in text.removeprefix(BYTE_ORDER_MARK).splitlines()]
     found = [line for line in lines if line and not line.startswith("#")]
     why = None
@@ -108,7 +117,7 @@ def read_secrets(path: str | os.PathLike[str]) -> list[str]:
     elif any(len(one) < LEAST_CHARACTERS for one in found):
         why = f"holds a secret of less than {LEAST_CHARACTERS} characters: {REMEDY}"
     if why is not None:
-        raise CredentialsError(f"secret_file: {path} {why}", path=str(path), field="secret_file")
+        raise CredentialsError(f"{field}: {path or 'it'} {why}", path=path, field=field)
     if text.startswith(BYTE_ORDER_MARK + found[0]) and len(found) < MAX_SECRETS:
         # Earlier versions treat the byte-order mark as part of the secret, so accept that form too.
         found.append(BYTE_ORDER_MARK + found[0])
@@ -154,6 +163,8 @@ class Credentials:
         members = clients = None
         if config.secret_file is not None:
             members = secret_context([derived(one) for one in read_secrets(config.secret_file)])
+        elif config.secret is not None:
+            members = secret_context([derived(one) for one in secrets_in(config.secret, "secret")])
         if certificate is not None and key is not None:
             read_private(key, "key_file")
             clients = server_context(certificate, key)

@@ -6,12 +6,9 @@ Unlike a secret file, such a file has no comments and no older values: all of it
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from tenure.errors import CredentialsError, InvalidArgument
 
 __all__: list[str] = []
 
@@ -28,6 +25,18 @@ def password_in(text: str, path: str | Path) -> str:
             path,
             count,
         )
+    return password
+
+
+def read_password(path: str, field: str) -> str:
+    """Read the password that a client sends. Raises `CredentialsError`."""
+    try:
+        password = password_in(Path(path).read_text(encoding="utf-8-sig"), path)
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else "it is not UTF-8 text"
+        raise CredentialsError(f"{field}: cannot read {path}: {why}", path=path, field=field) from None
+    if not password:
+        raise CredentialsError(f"{field}: {path} is empty", path=path, field=field)
     return password
 
 

@@ -1,4 +1,4 @@
-"""The settings of `tenure serve`, from a TOML file, from flags, or both. Flags take precedence.
+"""The settings of a member, from a TOML file, from the flags of `tenure serve`, or both. Flags take precedence.
 
     cluster = "shop"
 
@@ -19,7 +19,7 @@ Relative paths in the file start at its folder. Those in flags start at the work
 One file serves every member of the cluster; `--id` says which of them this is. Every mistake is an `InvalidArgument`
 whose message names the setting.
 
-A joining member needs only its own id and address. The rest comes from a running member's invitation (see `join.py`).
+A joining member needs only its own id and address. The rest comes from a running member's invitation (`cli/join.py`).
 The file and the flags override the invitation, except for the cluster's membership.
 """
 
@@ -35,10 +35,10 @@ from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tenure._password_files import password_in, token_in
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
 from tenure.admin.server import check_token
-from tenure.cli.password_files import password_in, token_in
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._directory.names import directory_named, holds_member, is_literal
@@ -60,6 +60,7 @@ __all__ = [
     "member_flag",
     "parse_config",
     "parse_settings",
+    "setting_value",
 ]
 
 logger = logging.getLogger("tenure.serve")
@@ -74,6 +75,7 @@ KNOWN = {
 }
 FILES = {"admin_token_file", "redis_password_file", "dynamodb_keys_file", *CREDENTIAL_FILES}
 PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
+ASK_FOR_ID = "set TENURE_MEMBER_ID, or use --id to say which member this is"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -118,11 +120,11 @@ class Settings:
     directory: Path
     members: dict[int, MemberAddresses]
     config: Config
-    admin_token: str | None = None
+    admin_token: str | None = dataclasses.field(default=None, repr=False)
     roster: Roster | None = None
     io_threads: int = 0
-    redis_password: str | None = None
-    dynamodb_keys: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    redis_password: str | None = dataclasses.field(default=None, repr=False)
+    dynamodb_keys: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
     dynamodb_keys_file: str | None = None
 
     @property
@@ -232,7 +234,7 @@ def parse_settings(
         (own_id,) = named
     if not isinstance(own_id, int) or own_id not in named:
         known = ", ".join(map(str, sorted(named)))
-        trouble = "use --id to say which member this is" if own_id is None else f"{own_id!r} is not one of the members"
+        trouble = ASK_FOR_ID if own_id is None else f"{own_id!r} is not one of the members"
         raise InvalidArgument(f"id: {trouble}: {known}", field="id")
     own = dict(named[own_id])
     own = {name: table[name] for name in LISTENS if name in table} | own
@@ -365,16 +367,19 @@ def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:
     return MemberAddresses(**table)
 
 
+def setting_value(text: str) -> Any:
+    """Interpret a setting of a flag or a variable as TOML, or else as text."""
+    try:
+        return tomllib.loads(f"v = {text}")["v"]
+    except tomllib.TOMLDecodeError:
+        return text
+
+
 def parse_config(table: Any, overrides: dict[str, str]) -> Config:
     """A `Config` from the file's table and from `--set name=value`."""
     if not isinstance(table, dict):
         raise InvalidArgument("config: expected a table", field="config")
-    values: dict[str, Any] = dict(table)
-    for name, text in overrides.items():
-        try:
-            values[name] = tomllib.loads(f"v = {text}")["v"]
-        except tomllib.TOMLDecodeError:
-            values[name] = text
+    values: dict[str, Any] = table | {name: setting_value(text) for name, text in overrides.items()}
     known = {field.name for field in dataclasses.fields(Config)}
     if unknown := sorted(set(values) - known):
         raise InvalidArgument(f"config: {named_unknown(unknown, known)}", field=f"config.{unknown[0]}")

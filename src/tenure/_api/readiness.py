@@ -1,0 +1,42 @@
+"""A service's readiness check: one linearizable read of each group. Under a lease it leaves no process."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from tenure._api import reads
+from tenure._api.commands import deadline_of, left_of
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._api.groups import Groups
+    from tenure.config import Duration
+
+__all__ = ["is_ready", "is_ready_async"]
+
+logger = logging.getLogger("tenure.coordinator")
+
+
+def is_ready(groups: Groups, timeout: Duration) -> bool:
+    """See `KeyValue.is_ready`."""
+    deadline = deadline_of(timeout)
+    try:
+        for backend in groups.backends:
+            reads.read(backend, reads.TTL_MS, [b""], left_of(deadline))
+    except TenureError as error:
+        logger.warning("the store is not ready: %s", error)
+        return False
+    return True
+
+
+async def is_ready_async(groups: Groups, timeout: Duration) -> bool:  # noqa: ASYNC109
+    """See `is_ready`."""
+    deadline = deadline_of(timeout)
+    try:
+        for backend in groups.backends:
+            await reads.read_async(backend, reads.TTL_MS, [b""], left_of(deadline))
+    except TenureError as error:
+        logger.warning("the store is not ready: %s", error)
+        return False
+    return True

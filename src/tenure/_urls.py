@@ -1,0 +1,239 @@
+"""The URLs that name a store: those of members, and those of PostgreSQL.
+
+A URL may hold a password, and a mistyped one may hold it anywhere. So no error here repeats a part of its URL, and
+other modules show a URL only through `without_password`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+import math
+import re
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import quote, unquote
+
+from tenure._password_files import read_password
+from tenure.config import refuse
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+    from tenure.errors import InvalidArgument
+
+__all__ = ["SCHEME", "MembersUrl", "PostgresqlUrl", "parse_url", "without_password"]
+
+SCHEME = re.compile(r"([A-Za-z][\w+.:-]+):(?=/)")  # one slash is enough, since `Path` drops the second
+USES_TLS = {"tenure": False, "tenures": True, "redis": False, "rediss": True, "valkey": False, "valkeys": True}
+POSTGRESQL = re.compile(r"(postgres|postgresql|postgis|pgsql|psql)(\+\w+)?")  # as SQLAlchemy and Django write it, too
+REDIS_PORT = 6379
+OF_MEMBERS = ("password", "password_file", "ca_file", "timeout_s", "shared")
+ALIASES = {"ssl_ca_certs": "ca_file", "timeout": "timeout_s"}  # the first is redis-py's
+OF_POSTGRESQL = ("name", "read_mostly", "failover_pause_s", "shared", "password_file")
+# Where the query surely has begun. An @ before that ends the password, whatever else the password has.
+QUERY = re.compile(
+    rf"[?&](?:{'|'.join((*OF_MEMBERS, *OF_POSTGRESQL))}|user|host|dbname|options|application_name|passfile|ssl\w+)="
+)
+HOST = re.compile(r"(\[[^\]]*\]|[^:\[\]]*)(?::([0-9]{1,5}))?")
+BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
+SECRET_SETTING = re.compile(r"(?i)((?:password|secret|token|key)=).*", re.DOTALL)
+BOOLEANS = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(("0", "false", "no", "off"), False)
+
+
+@dataclasses.dataclass(frozen=True)
+class MembersUrl:
+    """`tenure://:password@host:port,host:port`: the addresses at which Redis clients reach members."""
+
+    addresses: tuple[str, ...]
+    password: str | None = dataclasses.field(default=None, repr=False)
+    uses_tls: bool = False
+    ca_file: str | None = None
+    timeout_s: float | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class PostgresqlUrl:
+    """A database, and tenure's own settings. None: the URL leaves that setting out.
+
+    Attributes:
+        database: the URL for libpq, with the password of `password_file`; or a function that returns a connection.
+    """
+
+    database: str | Callable[[], Any] = dataclasses.field(repr=False)
+    name: str | None = None
+    read_mostly: tuple[str, ...] = ()
+    failover_pause_s: float | None = None
+    shared: bool | None = None
+
+
+class Parts(NamedTuple):
+    """What follows `://`. Nothing is decoded."""
+
+    credentials: str | None
+    hosts: str
+    path: str
+    query: list[tuple[str, str]]
+
+
+def without_password(url: str) -> str:
+    """Return a URL for a message. It hides more than the password if the URL is malformed."""
+    if (scheme := SCHEME.search(url)) is None:
+        return SECRET_SETTING.sub(r"\1***", url)
+    slashes = "//" if url.startswith("//", scheme.end()) else "/"
+    credentials, rest = split_credentials(url[scheme.end() :].removeprefix(slashes))
+    shown = ""
+    if credentials is not None:
+        user, colon, _ = credentials.partition(":")
+        is_user = colon or POSTGRESQL.fullmatch(scheme[1].lower())  # Redis clients take a lone word for the password
+        shown = f"{user}{colon and ':***'}@" if is_user else "***@"
+    hosts = re.split(r"[/?]", rest, maxsplit=1)[0]
+    if "@" in rest.partition("?")[0] or not all(map(HOST.fullmatch, hosts.split(","))):
+        return f"{scheme[0]}{slashes}***"
+    return f"{scheme[0]}{slashes}{shown}" + SECRET_SETTING.sub(r"\1***", rest)
+
+
+def parse_url(url: str) -> MembersUrl | PostgresqlUrl:
+    """Interpret text that begins with `SCHEME`, and read its password file.
+
+    Raises:
+        InvalidArgument: tenure does not know the scheme, or the URL is malformed.
+        CredentialsError: the password file cannot be used.
+    """
+    scheme, _, rest = url.partition(":/")
+    scheme = scheme.lower()
+    if scheme not in USES_TLS and not POSTGRESQL.fullmatch(scheme):
+        raise refuse(
+            "directory",
+            f"{scheme.partition(':')[0]}:... is a URL of a kind that tenure does not know: give the path of a folder, "
+            "or a URL that begins with tenure://, tenures://, redis://, rediss:// or postgresql://",
+        )
+    if not rest.startswith("/"):
+        raise refuse(
+            "directory", f"{scheme}:/... is a URL with one slash: write two, and pass it as text, not as a `Path`"
+        )
+    parts = parts_of(rest[1:])
+    return members_url(parts, uses_tls=USES_TLS[scheme]) if scheme in USES_TLS else postgresql_url(parts)
+
+
+def malformed(why: str) -> InvalidArgument:
+    return refuse("url", why)
+
+
+def split_credentials(text: str) -> tuple[str | None, str]:
+    query = QUERY.search(text)
+    at = text.rfind("@", 0, query.start() if query else None)
+    return (None, text) if at < 0 else (text[:at], text[at + 1 :])
+
+
+def parts_of(text: str) -> Parts:
+    credentials, rest = split_credentials(text)
+    if credentials is not None and re.search(r"[/?]", credentials):
+        raise malformed("an @ follows a / or a ?: in a password, write / as %2F and ? as %3F; elsewhere, @ as %40")
+    if BAD_ESCAPE.search(text):
+        raise malformed("it has a % that begins no escape: write % as %25")
+    if re.search(r"[\s#]", rest):
+        raise malformed("it has a space or a #: put a comment on a line of its own, and write %20 or %23 in a value")
+    location, _, query = rest.partition("?")
+    hosts, slash, path = location.partition("/")
+    for number, host in enumerate(hosts.split(","), 1):
+        if (found := HOST.fullmatch(host)) is None or int(found[2] or 1) not in range(1, 65536):
+            raise malformed(
+                f"its address number {number} is not host:port; an @ must follow a password, "
+                "and an IPv6 address needs brackets"
+            )
+    pairs = [one.partition("=") for one in query.split("&") if one]
+    if not all(equals for _, equals, _ in pairs):
+        raise malformed("a part of its query is not name=value: in a value, write & as %26")
+    return Parts(credentials, hosts, slash + path, [(name, value) for name, _, value in pairs])
+
+
+def members_url(parts: Parts, *, uses_tls: bool) -> MembersUrl:
+    settings = {ALIASES.get(name, name): decoded(value) for name, value in parts.query}
+    for name in settings.keys() - OF_MEMBERS:
+        raise malformed(f"its query has an unknown setting{hint(name, OF_MEMBERS)}; known are {', '.join(OF_MEMBERS)}")
+    if parts.path not in ("", "/", "/0"):
+        raise malformed("a store is database 0 of its members: remove what follows the last port")
+    if "ca_file" in settings and not uses_tls:
+        raise malformed("ca_file is for TLS: begin the URL with tenures://")
+    if "shared" in settings:
+        boolean("shared", settings["shared"])  # each process has connections of its own anyway
+    user, colon, password = (parts.credentials or "").partition(":")
+    if colon and user not in ("", "default"):
+        raise malformed("a store takes the members' Redis password and no user name: write tenure://:PASSWORD@host")
+    addresses = []
+    for host in parts.hosts.split(","):
+        found = HOST.fullmatch(host)
+        if found is None or not found[1]:
+            raise malformed("it names no member: write tenure://host:port,host:port with their Redis addresses")
+        addresses.append(f"{found[1]}:{found[2] or REDIS_PORT}")
+    typed = decoded(password if colon else user) or settings.get("password") or None
+    return MembersUrl(
+        tuple(addresses),
+        password_of_file(settings, has_other=typed is not None) or typed,
+        uses_tls,
+        settings.get("ca_file"),
+        seconds("timeout_s", settings["timeout_s"]) if "timeout_s" in settings else None,
+    )
+
+
+def postgresql_url(parts: Parts) -> PostgresqlUrl:
+    own = {name: decoded(value) for name, value in parts.query if name in OF_POSTGRESQL}
+    query = [(name, value) for name, value in parts.query if name not in OF_POSTGRESQL]
+    for name, _ in query:  # libpq would refuse these, too, but it cannot know what was meant
+        if name != "password" and (like := hint(name, OF_POSTGRESQL)):
+            raise malformed(f"its query has an unknown setting{like}")
+    user, colon, password = (parts.credentials or "").partition(":")
+    from_file = password_of_file(own, has_other=bool(password) or "password" in dict(query))
+    if from_file is not None:
+        query.append(("password", quote(from_file, safe="")))
+    # libpq ends the password at the first @, and would then show the rest of it as a host's name.
+    credentials = "" if parts.credentials is None else f"{escaped(user)}{colon}{escaped(password)}@"
+    prefixes = [one for name, value in parts.query if name == "read_mostly" for one in value.split(",")]
+    if "" in prefixes or own.get("name") == "":
+        raise malformed(f"{'read_mostly' if '' in prefixes else 'name'} has an empty value")
+    return PostgresqlUrl(
+        f"postgresql://{credentials}{parts.hosts}{parts.path}{'?' if query else ''}" + "&".join(map("=".join, query)),
+        own.get("name"),
+        tuple(map(decoded, prefixes)),
+        seconds("failover_pause_s", own["failover_pause_s"]) if "failover_pause_s" in own else None,
+        boolean("shared", own["shared"]) if "shared" in own else None,
+    )
+
+
+def password_of_file(settings: dict[str, str], *, has_other: bool) -> str | None:
+    if "password_file" not in settings:
+        return None
+    if has_other:
+        raise malformed("it has both a password and a password_file: remove one")
+    return read_password(settings["password_file"], "password_file")
+
+
+def hint(name: str, known: Collection[str]) -> str:
+    return "".join(f" ({like}?)" for like in difflib.get_close_matches(name, known, 1, 0.85))
+
+
+def escaped(text: str) -> str:
+    return quote(text, safe="%")
+
+
+def decoded(text: str) -> str:
+    try:
+        return unquote(text, errors="strict")
+    except UnicodeDecodeError:
+        raise malformed("it has an escape that is not UTF-8: write % as %25") from None
+
+
+def seconds(name: str, text: str) -> float:
+    try:
+        number = float(text)
+    except ValueError:
+        number = math.nan
+    if not number >= 0:
+        raise malformed(f"{name} is not a number of seconds")
+    return number
+
+
+def boolean(name: str, text: str) -> bool:
+    if text.lower() not in BOOLEANS:
+        raise malformed(f"{name} is neither true nor false")
+    return BOOLEANS[text.lower()]

@@ -1,0 +1,21 @@
+"""Each test has an empty working directory, and none of the variables that describe a store."""
+
+import os
+
+import pytest
+
+from tenure._configuration.variables import MEMBER, OTHERS, SETTINGS
+
+
+@pytest.fixture(autouse=True)
+def variables(tmp_path, monkeypatch):
+    """`variables(url="data")` sets `TENURE_URL`."""
+    monkeypatch.chdir(tmp_path)
+    for name in {f"TENURE_{name.upper()}" for name in (*MEMBER, *OTHERS, *SETTINGS)} & set(os.environ):
+        monkeypatch.delenv(name)
+
+    def change(**values):
+        for name, value in values.items():
+            monkeypatch.setenv(f"TENURE_{name.upper()}", str(value))
+
+    return change

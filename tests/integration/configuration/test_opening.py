@@ -1,0 +1,213 @@
+"""One program and the same commands over each kind of value."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from tests.certificates import Authority
+from tests.ports import free_addresses
+from tests.slowness import took_less
+
+import tenure
+from tenure.admin.invitation import invitation_of
+from tenure.cli.app import app
+from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
+from tenure.testing import Cluster
+
+SECRET = "sesame" * 6
+
+
+def run(*arguments):
+    done = CliRunner().invoke(app, arguments, catch_exceptions=False)
+    return done.exit_code, done.output
+
+
+def written(name, text, mode=0o600):
+    Path(name).write_text(text)
+    Path(name).chmod(mode)
+    return name
+
+
+def test_a_directory_in_the_variable_serves_the_program_and_the_commands(variables):
+    variables(url='"data" ')
+    with tenure.open(shared=True) as store, tenure.open(os.environ["TENURE_URL"], shared=True) as same:
+        store["a"] = b"1"
+        assert same["a"] == b"1"
+        assert run("get", "a") == (0, "1\n")
+    assert list(Path().iterdir()) == [Path("data")]
+    variables(url="elsewhere")
+    assert run("get", "a", "--url", "data") == run("get", "a", "--directory", "data") == (0, "1\n")
+    assert run("get", "a")[0] == 1
+    assert run("get", "a", "--url", "data", "--directory", "data")[0] == 2
+    assert list(Path().iterdir()) == [Path("data")]
+
+
+def test_a_url_of_members_with_a_password_from_each_place(variables, caplog):
+    with tenure.open("data", redis="127.0.0.1:0", redis_password="se@same") as member:
+        address = member.engine.redis_address
+        file = written("password", "se@same\n", 0o444)
+        urls = [f"tenure://:se@same@{address}", f"redis://{address}/0?password_file={file}"]
+        for count, url in enumerate(urls, 1):
+            with tenure.open(url, shared=True, config=tenure.Config(reads="everywhere")) as store:
+                assert store.increment("visits") == count
+                assert "same" not in repr(store)
+            assert run("get", "visits", "--url", url) == (0, f"{count}\n")
+        variables(url=f"tenure://{address}", redis_password='"se@same"')
+        with tenure.open() as store, pytest.raises(Unauthorized) as caught:
+            store.get("visits")
+        assert "TENURE_REDIS_PASSWORD has quotes" in caplog.text
+        assert "se@same" not in caplog.text + str(caught.value)
+        variables(redis_password_file=file)
+        with tenure.open() as store:
+            assert store["visits"] == b"2"
+        assert run("get", "visits") == (0, "2\n")
+        with pytest.raises(InvalidArgument, match="member_id: describes a member"):
+            tenure.open(member_id=1)
+
+
+def test_tenures_checks_the_certificate(tmp_path):
+    authority = Authority(tmp_path)
+    issued = authority.issue()
+    config = tenure.Config(certificate_file=issued.certificate, key_file=issued.key)
+    with tenure.open("data", redis="127.0.0.1:0", config=config) as member:
+        url = f"tenures://{member.engine.redis_address}"
+        with tenure.open(f"{url}?ca_file={authority.certificate}") as store:
+            store["a"] = b"1"
+        assert run("get", "a", "--url", url, "--ca", str(authority.certificate)) == (0, "1\n")
+        with tenure.open(url) as store, pytest.raises(CredentialsError):
+            store.get("a")
+
+
+def test_variables_make_three_members_with_a_secret(variables, caplog):
+    members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
+    variables(cluster="'shop'", members=f"{members},learner", secret=SECRET, election_timeout_s=0.3, tells_address="No")
+    with contextlib.ExitStack() as stack:
+        stores = []
+        for id in (1, 2, 3):
+            variables(url=f"member-{id}", member_id=id)
+            stores.append(stack.enter_context(tenure.open(config=tenure.Config(reads="everywhere"))))
+        stores[0]["a"] = b"1"
+        assert [store["a"] for store in stores] == [b"1"] * 3
+        engine = stores[2].engine
+        assert (engine.cluster, engine.member_id, engine.configuration().voters) == ("shop", 3, (1, 2))
+        wanted = tenure.Config(reads="everywhere", election_timeout_s=0.3, tells_address=False, secret=SECRET)
+        assert engine.config == wanted
+        assert "sesame" not in f"{engine.config!r} {invitation_of('shop', 'member-3', engine.config)} {caplog.text}"
+        with tenure.open("private") as other:
+            assert (other.engine.member_id, other.engine.config) == (1, tenure.Config())
+
+
+@pytest.mark.long
+def test_a_member_with_another_secret_stays_outside(variables):
+    members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2]).items())
+    variables(cluster="shop", members=members, election_timeout_s=0.2, url="member-1", member_id=1, secret=SECRET)
+    with tenure.open() as first:
+        variables(url="member-2", member_id=2, secret="other" * 8)
+        with tenure.open():
+            assert not first.is_ready(timeout=1)
+        variables(secret=SECRET)
+        with tenure.open():
+            assert first.is_ready(timeout=30)
+
+
+def test_workers_that_disagree_on_the_secret_do_not_log_it(variables, caplog):
+    variables(url="data", secret=SECRET)
+    with tenure.open(shared=True):
+        variables(secret=SECRET.upper())
+        tenure.open(shared=True).close()
+    assert "secret differs" in caplog.text
+    assert "sesame" not in caplog.text.lower()
+
+
+def test_the_file_of_tenure_serve_describes_an_embedded_member(variables):
+    at = free_addresses(["peer", "redis", "admin"])
+    Path("etc").mkdir()
+    written("etc/password", "sesame")
+    places = "".join(f'{name} = "{address}"\n' for name, address in at.items())
+    file = written(
+        "etc/cluster.toml",
+        f'cluster = "shop"\nredis_password_file = "password"\n[members.7]\n{places}directory = "data"\n'
+        "[config]\nsnapshot_every = 5\ncall_timeout_s = 20\n",
+    )
+    variables(snapshot_every=6)
+    with tenure.open(file) as store:
+        store["a"] = b"1"
+        assert (store.engine.member_id, Path(store.engine.directory)) == (7, Path("etc/data").absolute())
+        assert store.engine.config == tenure.Config(snapshot_every=6, call_timeout_s=20)
+        assert run("get", "a", "--url", file) == (0, "1\n")
+        assert run("get", "a", "--redis", at["redis"])[0] == 1  # it lacks the password
+        with urllib.request.urlopen(f"http://{at['admin']}/health", timeout=30) as answer:
+            assert json.load(answer) == {"healthy": True}
+
+
+def test_a_sole_member_gets_a_redis_address_from_a_variable(variables):
+    address = free_addresses([1])[1]
+    variables(url="data", redis_listen=address, redis_password="sesame")
+    with tenure.open() as store:
+        store["a"] = b"1"
+        assert run("get", "a", "--redis", address) == (0, "1\n")
+    with tenure.open(Path("data").absolute()) as store:  # it is still the cluster without a name
+        assert store["a"] == b"1"
+
+
+@pytest.mark.parametrize(
+    ("values", "cause"),
+    [
+        ({"member_id": "shop-0"}, "TENURE_MEMBER_ID: 'shop-0' is not a whole number"),
+        ({"members": "a:1,b:1"}, "TENURE_MEMBERS: expected 1=host:port"),
+        ({"members": "1=a:1,1=b:1"}, "the same id"),
+        ({"members": "1=a:1,2=b:1", "cluster": "shop"}, "set TENURE_MEMBER_ID"),
+        ({"members": "1=a:1"}, "needs a name"),
+        ({"reads": "fast"}, "reads: 'fast'"),
+        ({"secret": "sesame"}, "less than 32 characters"),
+    ],
+)
+def test_a_wrong_variable_is_named(values, cause, variables):
+    variables(url="data", **values)
+    with pytest.raises(InvalidArgument, match=cause) as caught:
+        tenure.open()
+    assert "sesame" not in str(caught.value)
+
+
+def test_a_mistyped_variable_causes_a_warning(variables, caplog):
+    variables(url="data", memberid=2)
+    tenure.open().close()
+    assert "TENURE_MEMBERID: did you mean TENURE_MEMBER_ID?" in caplog.text
+
+
+def test_a_secret_file_with_dockers_mode_is_accepted(variables, caplog):
+    variables(url="data", secret_file=written("secret", SECRET, 0o444))
+    with tenure.open() as store:
+        assert store.engine.config.members_are_known
+    assert "every user of this machine may read secret" in caplog.text
+
+
+@pytest.mark.long
+def test_a_url_of_members_starts_no_engine():
+    program = "import sys, tenure; tenure.open('tenure://127.0.0.1:1'); print('tenure.engine.native' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60) == "False\n"
+
+
+def test_readiness_follows_the_majority(caplog):
+    with Cluster(3, redis=True) as cluster:
+        follower = cluster.followers[0]
+        with tenure.open(f"tenure://{follower.engine.redis_address}") as remote:
+            assert follower.is_ready(timeout=30)
+            for id in set(cluster.engines) - {follower.engine.member_id}:
+                cluster.stop(id, graceful=False)
+            began = time.monotonic()
+            answers = [follower.is_ready(timeout=0.1), asyncio.run(remote.aio.is_ready(timeout=0.1))]
+            took_less(time.monotonic() - began, 1)
+            assert answers == [False, False]
+    assert not follower.is_ready()
+    assert caplog.text.count("the store is not ready: ") == 3
