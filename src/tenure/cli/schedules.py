@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record
+from tenure._api.services.run_now import request_run
+from tenure._api.services.schedule_records import RECORDS, Record
 from tenure._api.services.timetables import date_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan
@@ -38,7 +39,7 @@ COLUMNS = {
 def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> None:
     """List the schedules with their last and next runs."""
     if name is not None:
-        request_run(store, name, timeout)
+        ask_for_run(store, name, timeout)
         return
     keys = list(scan(store, RECORDS, timeout))
     values, now_ms = store.get_many(keys, timeout=timeout), store._backend.date_ms()
@@ -52,10 +53,9 @@ def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> 
         click.echo("No schedule has been declared.")
 
 
-def request_run(store: Store, name: str, timeout: float) -> None:
-    if not store.exists(RECORDS + os.fsencode(name), timeout=timeout):
+def ask_for_run(store: Store, name: str, timeout: float) -> None:
+    if not request_run(store._backend, os.fsencode(name), timeout):
         leave(f"tenure: no schedule is named {name!r}: `tenure schedules` lists them", EXIT_REFUSED)
-    store.set(REQUESTS + os.fsencode(name), b"%d" % store._backend.date_ms(), timeout=timeout)
     click.echo(f"A run of {name} is requested. One of the processes that take part in it will start it.")
 
 

@@ -17,6 +17,7 @@ import tenure
 from tenure._api import problems
 from tenure._api.services import schedule_runner
 from tenure._api.services.jobs import caller_of
+from tenure._api.services.run_now import run_here, run_here_async
 from tenure._api.services.schedule_records import Record
 from tenure._process import background
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
@@ -356,6 +357,41 @@ def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
     assert (schedule.next_run(), list(store.keys())) == (next_run, [KEY.encode()])
     assert own_runs.empty()
     assert runs.empty()
+
+
+def test_a_run_in_the_caller_is_recorded_and_its_outcome_is_the_callers(store):
+    @store.every(RARELY, name="job", take_part=False)
+    async def job(run):
+        assert job.last_run().state == "running"
+        return 1 / store.json["divisor"], run.token
+
+    store.json["divisor"] = 0
+    with pytest.raises(ZeroDivisionError):
+        run_here(job)
+    assert (job.last_run().state, job.last_run().error) == ("failed", "ZeroDivisionError: division by zero")
+    store.json["divisor"] = 4
+    assert asyncio.run(run_here_async(job)) == (0.25, job.last_run().token)
+    assert job.last_run().state == "done"
+
+
+def test_the_record_counts_failures_and_keeps_the_last_success(connect):
+    store, outcomes, seen = connect(), iter([1, 0, 0, 1]), []
+
+    @store.every(OFTEN, name="job")
+    def job():
+        seen.append(store.json[KEY])
+        if len(seen) == 4:
+            job.stop()
+        time.sleep(0.05)
+        return 1 / next(outcomes)
+
+    wait_until(lambda: len(seen) == 4 and job.last_run().state == "done", "four runs end")
+    seen.append(store.json[KEY])
+    assert [(one["failures"], one["failures_in_a_row"]) for one in seen] == [(0, 0), (0, 0), (1, 1), (2, 2), (2, 0)]
+    never, first, second, third, last = (one["succeeded_ms"] for one in seen)
+    assert never == 0 < seen[0]["due_ms"] + 45 < first == second == third < seen[3]["due_ms"] + 45 < last
+    assert seen[0]["duration_ms"] is None
+    assert all(50 <= one["duration_ms"] < 30_000 for one in seen[1:])
 
 
 def test_the_variable_keeps_a_process_out_of_all_schedules(connect, monkeypatch):

@@ -21,7 +21,7 @@ from tenure.errors import Closed, InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-__all__ = ["Job", "Outcome", "Run", "caller_of", "logger"]
+__all__ = ["Job", "Outcome", "Run", "caller_of", "failure_text", "logger"]
 
 logger = logging.getLogger("tenure.schedules")
 
@@ -92,7 +92,7 @@ class Job:
                 )
                 return Outcome("interrupted")
             logger.exception("schedule %r: the run of %s failed", self._name, self.run.due)
-            return Outcome("failed", f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH])
+            return Outcome("failed", failure_text(error))
 
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
         """Once the main thread has ended, Python refuses new work in pools, and later new threads."""
@@ -143,6 +143,11 @@ class Job:
         except SystemExit as error:
             return error
         return None
+
+
+def failure_text(error: BaseException) -> str:
+    """What the record of a run says about its exception."""
+    return f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]
 
 
 def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:

@@ -25,7 +25,8 @@ __all__ = ["RECORDS", "REQUESTS", "Record", "read_record", "replace_record"]
 RECORDS = b"tenure:schedule:"
 REQUESTS = b"tenure:schedule-request:"
 MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, where `datetime` ends
-RECORD_BYTES = 320
+RECORD_BYTES = 416
+OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row")
 RETRY_S = 0.5
 FULL = "its record does not fit, since the store has reached max_memory_bytes: delete keys, or raise the limit"
 
@@ -34,7 +35,9 @@ FULL = "its record does not fit, since the store has reached max_memory_bytes: d
 class Record:
     """In the state "new", `due_ms` is when the schedule was first declared.
 
-    `every` and `tz` describe the timetable, which has held since `since_ms`. Release 3757888 writes none of them.
+    `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
+    that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is that of the last run.
+    Release 3757888 writes none of them.
     """
 
     due_ms: int
@@ -45,6 +48,26 @@ class Record:
     every: str | None = None
     tz: str | None = None
     since_ms: int = 0
+    succeeded_ms: int = 0
+    duration_ms: int | None = None
+    failures: int = 0
+    failures_in_a_row: int = 0
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last run that has ended has failed."""
+        return self.state == "failed" or self.failures_in_a_row > 0
+
+    def next_run(self, due_ms: int) -> Record:
+        """The record of the first attempt of the following run."""
+        return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None)
+
+    def ended(self, error: str | None, now_ms: int, duration_ms: int | None) -> Record:
+        """The record after this run has succeeded, or has failed with `error`."""
+        record = replace(self, error=error, duration_ms=duration_ms)
+        if error is None:
+            return replace(record, state="done", succeeded_ms=now_ms, failures_in_a_row=0)
+        return replace(record, state="failed", failures=self.failures + 1, failures_in_a_row=self.failures_in_a_row + 1)
 
     def encode(self) -> bytes:
         """The value of its key."""
@@ -55,7 +78,7 @@ class Record:
         record = self
         while len(value := record.encode().rstrip()) > size and record.error:
             record = replace(record, error=record.error[: len(record.error) * 3 // 4])
-        if len(value) > size:
+        if len(value) > size:  # the former record may be of release 3757888, which has less padding
             value = json.dumps(dict(list(asdict(record).items())[:5]), separators=(",", ":")).encode()
         return value.ljust(size)
 
@@ -65,10 +88,13 @@ class Record:
         try:
             got = json.loads(value)
             run = (int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
-            record = Record(*run, got.get("every"), got.get("tz"), int(got.get("since_ms", 0)))
+            numbers = {name: int(got[name]) for name in OPTIONAL_NUMBERS if got.get(name) is not None}
+            record = Record(*run, got.get("every"), got.get("tz"), **numbers)
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             record = None
-        if record is None or not 0 <= record.due_ms < MAX_DATE_MS or not 0 <= record.since_ms < MAX_DATE_MS:
+        if record is None or not all(
+            0 <= (getattr(record, name) or 0) < MAX_DATE_MS for name in ("due_ms", *OPTIONAL_NUMBERS)
+        ):
             raise InvalidArgument(f"the key {key!r} does not hold the record of a schedule: delete it")
         return record
 

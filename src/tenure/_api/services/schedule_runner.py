@@ -79,6 +79,7 @@ class Runner:
         self._settled_at = first_declaration() + SETTLING_S
         self._admitted_at = math.inf  # since when it may take runs
         self._joined_ms: int | None = None  # the group's date at its declaration
+        self._clock_offset_ms = 0.0  # from `now_s` to the group's date, at the latest step
         self._has_announced = False  # its timetable
         self._is_stopped = False
         self._is_competing = False
@@ -171,6 +172,7 @@ class Runner:
             return waiting_s
         value, _ = await read_record(self._backend, plan.key)
         now_ms = await self._backend.date_ms_async()  # after the read, whose fence has updated this member
+        self._clock_offset_ms = now_ms - now_s() * 1000
         joined_ms = min(self._joined_ms or math.inf, now_ms - int((now_s() - self._declared_at) * 1000))
         self._joined_ms = joined_ms = int(joined_ms)
         if value is None:
@@ -188,16 +190,16 @@ class Runner:
             return 0.0
         if last.state == "running":
             return await self._compete(value, replace(last, attempt=last.attempt + 1), None)
-        return await self._start_if_due(value, max(last.due_ms, since_ms), since_ms, now_ms)
+        return await self._start_if_due(value, replace(last, since_ms=since_ms), now_ms)
 
-    async def _start_if_due(self, seen: bytes, after_ms: int, since_ms: int, now_ms: int) -> float:
-        plan = self.plan
+    async def _start_if_due(self, seen: bytes, last: Record, now_ms: int) -> float:
+        plan, after_ms = self.plan, max(last.due_ms, last.since_ms)
         admitted_ms = now_ms - int((now_s() - self._admitted_at) * 1000)
         due_ms = plan.due(after_ms, now_ms, (self._joined_ms or admitted_ms, admitted_ms))
         is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
         if due_ms is None and not is_asked:
             return (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
-        wanted = Record(max(now_ms, after_ms + 1) if due_ms is None else due_ms, "running", 1, since_ms=since_ms)
+        wanted = last.next_run(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
 
     async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
@@ -242,7 +244,7 @@ class Runner:
             self.idle.ring()
 
     async def _give_up(self, seen: bytes, wanted: Record) -> None:
-        if await self._replace(seen, replace(wanted, state="failed", attempt=wanted.attempt - 1, error=INTERRUPTED)):
+        if await self._replace(seen, replace(wanted, attempt=wanted.attempt - 1).ended(INTERRUPTED, 0, None)):
             due = date_of(wanted.due_ms, self.plan.zone)
             problems.log(
                 logger, logging.ERROR, "schedule %r: the run of %s failed: %s", self.plan.name, due, INTERRUPTED
@@ -259,6 +261,7 @@ class Runner:
         if run.attempt > 1:
             text = "schedule %r: starting the run of %s again: %s"
             problems.log(logger, logging.WARNING, text, plan.name, run.due, INTERRUPTED)
+        began = now_s()
         try:
             outcome = await self._run(Job(plan.name, self._call, run, self._loop, plan.time_limit_s))
         except RuntimeError:  # no thread could be started, so this was no attempt
@@ -266,7 +269,9 @@ class Runner:
             raise
         if outcome.state == "interrupted":
             return RETRY_S  # its loop is probably closing, and must not get the next attempt
-        await self._replace(written, replace(record, state=outcome.state, error=outcome.error))
+        ended = now_s()
+        date_ms = round(self._clock_offset_ms + ended * 1000)
+        await self._replace(written, record.ended(outcome.error, date_ms, round((ended - began) * 1000)))
         return 0.0
 
     async def _run(self, job: Job) -> Outcome:
