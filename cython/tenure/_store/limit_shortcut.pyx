@@ -50,13 +50,17 @@ cdef class LimitShortcut:
 
     cdef dict windows
     cdef set unsent
+    cdef Tally refusals
     cdef object decision, report, otherwise
     cdef int64_t exact_up_to, shares, unit_bits
     cdef double fresh_s
 
-    def __init__(self, dict windows not None, set unsent not None, decision, tuple constants, report, otherwise):
+    def __init__(
+        self, dict windows not None, set unsent not None, Tally refusals not None, decision, tuple constants, report, otherwise
+    ):
         self.windows = windows
         self.unsent = unsent
+        self.refusals = refusals
         self.decision = decision
         self.exact_up_to, self.shares, self.unit_bits, self.fresh_s = constants
         self.report = report
@@ -103,7 +107,8 @@ cdef class LimitShortcut:
         total = passed.add_within(cost, min(available - 1, confirmed + share))
         if total == 0:
             available -= passed.sum.load()
-            if available < cost and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
+            if available < cost and window.has_refused and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
+                self.refusals.sum.fetch_add(1)
                 return new_tuple(self.decision, (False, max(0, available), end - now))
             return None
         is_running_out = total - confirmed - cost < share // 2 <= total - confirmed

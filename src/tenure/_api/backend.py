@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 from tenure._api.changes import page_of, range_around
 from tenure.errors import Closed, InvalidArgument
@@ -20,12 +20,51 @@ if TYPE_CHECKING:
     from tenure._api.changes import ChangePage, Place
     from tenure._store.reading import View
 
-__all__ = ["ANY_FATE", "DIAGNOSIS_KEPT_S", "DIAGNOSIS_S", "Backend", "BackendSource", "backend_of"]
+__all__ = [
+    "ANY_FATE",
+    "DIAGNOSIS_KEPT_S",
+    "DIAGNOSIS_S",
+    "Backend",
+    "BackendSource",
+    "Metric",
+    "Overview",
+    "backend_of",
+]
 
 ANY_FATE = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
 DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
 POLL_S = 0.025  # between two questions for changes, where the leader cannot wait for them
+
+
+class Metric(NamedTuple):
+    """A number of a backend's own, for Prometheus.
+
+    Attributes:
+        name: without the prefix `tenure_`. That of a counter ends with `_total`.
+        kind: whether it only grows.
+        help: what it means.
+        value: its value in this process.
+    """
+
+    name: str
+    kind: Literal["counter", "gauge"]
+    help: str
+    value: float
+
+
+class Overview(NamedTuple):
+    """What the admin page shows of a store that has no member in this process. Every visitor sees it: no secrets.
+
+    Attributes:
+        headline: the state of this way to the store, in a few words.
+        facts: a short table of labels and values.
+        needs_attention: whether the headline is a warning. The page finds out by itself that the store does not answer.
+    """
+
+    headline: str
+    facts: Sequence[tuple[str, str]] = ()
+    needs_attention: bool = False
 
 
 class Backend(ABC):
@@ -133,6 +172,14 @@ class Backend(ABC):
         return self.view()
 
     # ------------------------------------------------------------------------------------------ facts, without a fence
+
+    def metrics(self) -> Sequence[Metric]:
+        """Return its own numbers, for the collector and for /metrics. It does not wait."""
+        return ()
+
+    def overview(self) -> Overview:
+        """Return what the admin page shows in place of Raft's details. It may wait a little."""
+        return Overview("The store is working")
 
     def count(self) -> int:
         """Return the number of keys."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tenure._api import spans
 from tenure._api.codec import transaction
 from tenure._api.commands import left_of, refusal
 from tenure.errors import Conflict
@@ -37,7 +38,7 @@ class CheckedState:
         return self._version or int(self._ask(b"", None, b"+", 0)[0])
 
     def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
-        reply: list[Any] = self._backend.query(self._command(first, end, order, most), self._timeout_s)
+        reply: list[Any] = spans.query(self._backend, self._command(first, end, order, most), self._timeout_s)
         self._version = reply[-3 if most else 0]
         return reply
 
@@ -71,7 +72,9 @@ class CheckedState:
         """See `page`."""
         if end == b"":
             return [], None
-        reply = await self._backend.query_async(self._command(first, end, b"-" if backwards else b"+", most), timeout_s)
+        reply = await spans.query_async(
+            self._backend, self._command(first, end, b"-" if backwards else b"+", most), timeout_s
+        )
         return self._page_of(reply, first, end, backwards)
 
     def _page_of(

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import socket
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
+from tenure._api.codec import locks
 from tenure._process.forks import PerProcess
 
-__all__ = ["MAX_NOTE", "Held", "LockOwner", "held_from", "holders_command", "own_note", "owner_from"]
+__all__ = ["MAX_NOTE", "Held", "LockOwner", "held_from", "holders_command", "notice_request", "own_note", "owner_from"]
 
 MAX_NOTE = 1000
 
@@ -47,6 +49,12 @@ class Held(NamedTuple):
 def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
     """The query for the locks with first <= name < end. An empty `end` is no bound."""
     return [b"TENURE.HOLDERS", first, end]
+
+
+def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
+    """Build a request for a lock that serves as a notice. All processes share it: its name decides its holder."""
+    holder = int.from_bytes(hashlib.sha256(name).digest()[:8])
+    return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note)
 
 
 def held_from(element: list[Any]) -> Held:

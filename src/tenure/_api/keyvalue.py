@@ -15,7 +15,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, key_reads, own_writes
+from tenure._api import commands, key_reads, own_writes, spans
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
     REQUIRED,
@@ -247,9 +247,9 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         backend = self._groups.sole or self._groups.writer_of(keys)
         timeout_s = None if timeout is None else as_seconds("timeout", timeout)
         if not own_writes.followers:
-            return outcome(backend.send(request, timeout_s))
+            return outcome(spans.send(backend, request, timeout_s))
         deadline = deadline_of(timeout_s)
-        answer = outcome(backend.send(request, timeout_s))
+        answer = outcome(spans.send(backend, request, timeout_s))
         own_writes.show(keys, deadline)
         return answer
 
@@ -615,8 +615,8 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         backend = self._groups.sole or self._groups.writer_of(keys)
         timeout_s = None if timeout is None else as_seconds("timeout", timeout)
         if not own_writes.followers:
-            return outcome(await backend.send_async(request, timeout_s))
+            return outcome(await spans.send_async(backend, request, timeout_s))
         deadline = deadline_of(timeout_s)
-        answer = outcome(await backend.send_async(request, timeout_s))
+        answer = outcome(await spans.send_async(backend, request, timeout_s))
         await own_writes.show_async(keys, deadline)
         return answer

@@ -9,12 +9,11 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-import hashlib
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
 from tenure._api.codec import locks
-from tenure._api.holders import MAX_NOTE, Held, held_from, holders_command, own_note
+from tenure._api.holders import MAX_NOTE, Held, held_from, holders_command, notice_request, own_note
 from tenure._process import ending
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
@@ -140,9 +139,8 @@ class Board:
 
     async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
         lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])
-        holder = int.from_bytes(hashlib.sha256(lock).digest()[:8])
         with contextlib.suppress(TenureError):  # the log has the problem in any case
-            await name[0].send_async(locks.encode(kind, lock, holder, int(ttl_s * 1000), 0, note), None)
+            await name[0].send_async(notice_request(kind, lock, ttl_s, note), None)
 
     def log_aside(self, record: Callable[[], None]) -> None:
         self._records.append(record)

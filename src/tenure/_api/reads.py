@@ -11,7 +11,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._api import commands
+from tenure._api import commands, spans
 from tenure._api.checked_state import NEWEST_VERSION, CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, LeaseReads, pin
 from tenure._api.commands import deadline_of, left_of
@@ -71,26 +71,26 @@ TTL_MS = Read(
 
 def read(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
     """Return what one key or more hold at one instant."""
-    view = backend.fence(deadline := deadline_of(timeout))
+    view = spans.fence(backend, deadline := deadline_of(timeout), kind.command)
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
             return found
-        backend.query([b"EXISTS", *keys], left_of(deadline))
+        spans.query(backend, [b"EXISTS", *keys], left_of(deadline))
         if (view := backend.fence(deadline)) is not None:
             return kind.look(view, keys, True)
-    return kind.interpret(backend.query([kind.command, *keys], left_of(deadline)))
+    return kind.interpret(spans.query(backend, [kind.command, *keys], left_of(deadline)))
 
 
 async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
     """See `read`."""
-    view = await backend.fence_async(deadline := deadline_of(timeout))
+    view = await spans.fence_async(backend, deadline := deadline_of(timeout), kind.command)
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
             return found
-        await backend.query_async([b"EXISTS", *keys], left_of(deadline))
+        await spans.query_async(backend, [b"EXISTS", *keys], left_of(deadline))
         if (view := await backend.fence_async(deadline)) is not None:
             return kind.look(view, keys, True)
-    return kind.interpret(await backend.query_async([kind.command, *keys], left_of(deadline)))
+    return kind.interpret(await spans.query_async(backend, [kind.command, *keys], left_of(deadline)))
 
 
 # --------------------------------------------------------------------------------------------------------- whole states
@@ -98,12 +98,12 @@ async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout: D
 
 def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
     """Return a state that shows every acknowledged write and no expired key."""
-    view = backend.fence(deadline := deadline_of(timeout))
+    view = spans.fence(backend, deadline := deadline_of(timeout), b"snapshot")
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
         with as_a_read():
-            backend.send(commands.remove_expired(database), left_of(deadline))
+            spans.send(backend, commands.remove_expired(database), left_of(deadline))
         if (view := backend.fence(deadline)) is not None:
             return pin(view)
     backend.check()
@@ -112,12 +112,12 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
 
 async def newest_state_async(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
     """See `newest_state`."""
-    view = await backend.fence_async(deadline := deadline_of(timeout))
+    view = await spans.fence_async(backend, deadline := deadline_of(timeout), b"snapshot")
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
         with as_a_read():
-            await backend.send_async(commands.remove_expired(database), left_of(deadline))
+            await spans.send_async(backend, commands.remove_expired(database), left_of(deadline))
         if (view := await backend.fence_async(deadline)) is not None:
             return pin(view)
     if not backend.may_block_a_loop:

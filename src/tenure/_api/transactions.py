@@ -15,7 +15,7 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
-from tenure._api import own_writes, reads
+from tenure._api import own_writes, reads, spans
 from tenure._api.codec import transaction
 from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure._api.groups import groups_of, tag_of
@@ -127,7 +127,7 @@ class Transaction(Snapshot):
     def __exit__(self, kind: object, *exc_info: Any) -> None:
         buffer = self._end(kind)
         if buffer is not None:
-            self.made = commit_version(buffer, self._backend.send(buffer.request(), left_of(self._deadline)))
+            self.made = commit_version(buffer, spans.send(self._backend, buffer.request(), left_of(self._deadline)))
             if own_writes.followers:
                 own_writes.show(buffer.written_keys(), self._deadline)
 
@@ -139,7 +139,7 @@ class Transaction(Snapshot):
     async def __aexit__(self, kind: object, *exc_info: Any) -> None:
         buffer = self._end(kind)
         if buffer is not None:
-            answer = await self._backend.send_async(buffer.request(), left_of(self._deadline))
+            answer = await spans.send_async(self._backend, buffer.request(), left_of(self._deadline))
             self.made = commit_version(buffer, answer)
             if own_writes.followers:
                 await own_writes.show_async(buffer.written_keys(), self._deadline)
@@ -265,7 +265,7 @@ class Transactions:
             buffer = WriteBuffer(await reads.newest_state_async(backend, left_s, database), database)
             answer = function(buffer)
             if buffer.writes:
-                commit_version(buffer, await backend.send_async(buffer.request(), left_s))
+                commit_version(buffer, await spans.send_async(backend, buffer.request(), left_s))
             return answer
 
         return await self._repeat(attempt, None)

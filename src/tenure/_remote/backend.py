@@ -20,7 +20,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from tenure._api.backend import DIAGNOSIS_S, Backend
+from tenure._api.backend import DIAGNOSIS_S, Backend, Overview
 from tenure._api.changes import page_of
 from tenure._api.codec import ReplyError, locks
 from tenure._api.sessions import SMALL_ANSWER_BYTES, Session
@@ -113,6 +113,11 @@ class Remote(Backend):
     def diagnosis(self) -> str:
         """See `Backend`."""
         return self._route.diagnosis()
+
+    def overview(self) -> Overview:
+        """See `Backend`."""
+        facts = [("Members", self.addresses.replace(",", ", ")), ("Asks", format_address(*self._route.current.address))]
+        return Overview("The store is working", facts)
 
     def _limit_s(self, timeout_s: float | None) -> float:
         return self._timeout_s if timeout_s is None else as_seconds("timeout", timeout_s)

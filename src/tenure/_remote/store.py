@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from tenure._api import spans
 from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
 from tenure._api.keyvalue import BREATH, AsyncKeyValue
@@ -91,7 +92,7 @@ class AsyncConnected(AsyncKeyValue):
         if max_age is not None:
             return await super().get(key, default, max_age=max_age, timeout=timeout)
         # There is no replica to look for, and each layer of coroutines would be passed twice.
-        value = await self._remote.query_async((b"GET", key_bytes(key)), timeout)
+        value = await spans.query_async(self._remote, (b"GET", key_bytes(key)), timeout)
         return default if value is None else value
 
     async def items(

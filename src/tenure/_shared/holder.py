@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.directory import SharedDirectory
     from tenure._store.machine import KeyValueMachine
+    from tenure.admin.report import MemberReport
     from tenure.engine._network.front_ends import HostFacts
     from tenure.engine.native import NativeEngine
 
@@ -84,6 +85,7 @@ class Holder:
         self._pid = os.getpid()
         self._here = this_process().here
         self._exporter: Exporter | None = None
+        self._report: MemberReport | None = None
         self._not_exported = "the member is not running"  # the reason
         self._changed = threading.Condition()  # guards `closing` and the next four
         self._connections: dict[socket.socket, threading.Thread] = {}
@@ -265,6 +267,8 @@ class Holder:
             return self.engine._calls.diagnosis()
         if name == "date_ms":
             return machine.date_ms()
+        if name == "report":
+            return self._member_report()
         if name in ENGINE_VALUES:
             return getattr(self.engine, name)
         if name not in ENGINE_QUERIES | ENGINE_CHANGES:
@@ -274,6 +278,14 @@ class Holder:
         except (TypeError, ValueError, AttributeError) as error:
             raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
         return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
+
+    def _member_report(self) -> dict[str, Any]:
+        """For the collectors of attached processes."""
+        from tenure.admin.embedded import report_of
+        from tenure.coordinator.coordinator import Coordinator
+
+        self._report = self._report or report_of(self.engine, Coordinator(self.engine))
+        return self._report.status()
 
     def _forget(self, connection: socket.socket) -> None:
         if not self._here[0]:

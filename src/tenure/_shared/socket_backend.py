@@ -13,7 +13,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend
+from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Overview
 from tenure._api.codec import encode, locks
 from tenure._api.commands import outcome
 from tenure._api.repetitions import as_repetition
@@ -160,6 +160,11 @@ class SocketBackend(Backend):
     def diagnosis(self) -> str:
         """See `Backend`."""
         return Attempts(self, Call.READ, None)._diagnosis(b"")
+
+    def overview(self) -> Overview:
+        """See `Backend`."""
+        holder = f"process {self._link.handshake['pid']} of this machine"
+        return Overview("The store is working", [("Member", f"shared, and held by {holder}")])
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""

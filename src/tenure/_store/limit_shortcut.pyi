@@ -14,6 +14,7 @@ class LimitShortcut:
         self,
         windows: dict[Any, Any],
         unsent: set[Any],
+        refusals: Tally,
         decision: type,
         constants: tuple[int, int, int, float],
         report: Callable[[Any, int, bool | None, bool], None],

@@ -1,52 +1,35 @@
-"""Keys, flags, locks and the problems of running processes, as the admin page shows them.
+"""Keys, schedules, settings, limits and locks, as the admin page lists them.
 
-Listings come from this member's own memory without asking a quorum: they must work during an outage, and viewing them
-must not change the latencies that the page reports. Each answer has a bounded size, however large the keys and values
-are.
+Listings come from this machine's replica without asking a quorum: they must work during an outage, and viewing them
+must not change the latencies that the page reports. Only a store without a replica asks its group. Each answer has a
+bounded size, however large the keys and values are.
 """
 
 from __future__ import annotations
 
-import logging
-import struct
 from typing import TYPE_CHECKING, Any
 
-from tenure._api import problems
-from tenure._api.commands import outcome
-from tenure._api.holders import held_from
-from tenure._api.locks.claims import ROLE
 from tenure._api.snapshots import span
-from tenure._redis import codec
+from tenure._observation import service
+from tenure._observation.inspection import OWN, ReplicaInspection, inspect, readable
+from tenure._process.clock import now_s
 from tenure._store.machine import KeyValueMachine
-from tenure.adapters.space import OWN
 from tenure.admin import wire
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
-    from tenure._api.holders import Held
-    from tenure._store.held_state import Snapshot
+    from tenure._api.backend import Backend
+    from tenure._observation.inspection import Inspection
     from tenure.coordinator.coordinator import Coordinator
 
 __all__: list[str] = []
 
-logger = logging.getLogger("tenure.admin")
-
 PAGE_SIZE = 50
 READ_BYTES = 1024  # of each key, value and element
 SHOWN_CHARACTERS = 300  # of a value
-SWITCH_S = 4.0  # less than the time that the server allows a request
-LOCK_PREFIX = b"lock"
-# A name that begins with a zero byte is tenure's own, except for those of roles. The first range has the empty name.
-USERS_LOCKS = (
-    (LOCK_PREFIX, LOCK_PREFIX + b"\0"),
-    span(LOCK_PREFIX + ROLE, None, None),
-    span(LOCK_PREFIX, LOCK_PREFIX + b"\1", None),
-)
-LOCK_VALUE = struct.Struct("=QQq")  # the token, the holder, and the time of the grant if a note follows
-LOCK_BYTES = 2048  # more than any name or value of a lock
-PROBLEMS_OF_A_KIND = 10
+ASKING_S = 4.0  # less than the time that the server allows a request
 TYPES = {1: "string", 2: "list", 3: "set", 4: "sorted set", 5: "hash", 6: "stream"}  # `Type` of _store/elements.pxd
 FLAGS = {b"true": True, b"false": False}
 JSON_SPACE = b" \t\r\n"
@@ -61,12 +44,43 @@ def store_of(coordinator: Coordinator) -> KeyValueMachine:
     return machine
 
 
-def list_keys(coordinator: Coordinator, request: Mapping[str, Any]) -> dict[str, Any]:
+def backend_of(coordinator: Coordinator) -> Backend:
+    """The way to the member's key-value store."""
+    return coordinator._backend_over(store_of(coordinator))
+
+
+def inspect_member(coordinator: Coordinator) -> Inspection:
+    """Look at the member's own memory."""
+    return inspect_now(backend_of(coordinator))
+
+
+def inspect_now(backend: Backend) -> Inspection:
+    """Look at a store within the time of one request."""
+    return inspect(backend, now_s() + ASKING_S)
+
+
+def list_service(backend: Backend, request: Mapping[str, Any]) -> dict[str, Any]:
+    """All that the page shows of the service, and the group's date in seconds."""
+    wire.fields(request)
+    inspection = inspect_now(backend)
+    return {
+        "now": inspection.date_ms() / 1000,
+        "schedules": service.list_schedules(inspection),
+        "settings": service.list_settings(inspection),
+        "limits": service.list_limits(inspection),
+        "locks": service.list_locks(inspection),
+        "has_keys": isinstance(inspection, ReplicaInspection),
+    }
+
+
+def list_keys(backend: Backend, request: Mapping[str, Any]) -> dict[str, Any]:
     """One page of the keys that begin with `prefix`."""
     wire.fields(request, "prefix", "database", "offset")
     first, end = span(text_field(request, "prefix"), None, None)
     database, offset = number_field(request, "database", OWN), number_field(request, "offset", 1 << 53)
-    state = store_of(coordinator).hold()
+    if not isinstance(inspection := inspect_now(backend), ReplicaInspection):
+        raise wire.HttpRefusal("this process has no copy of the keys: see a member's page", http_code="unsupported")
+    state = inspection.state
     return {
         "keys": [key_json(one) for one in state.describe(first, end, offset, PAGE_SIZE, READ_BYTES, database)],
         "total": state.count(first, end, database),
@@ -98,94 +112,9 @@ def element_bytes(type: str, key: bytes, value: bytes) -> bytes:
     return value if type == "list" else key
 
 
-def readable(data: bytes) -> str:
-    """Bytes as text. Invalid UTF-8 and invisible characters, which could disguise a name, appear as escapes."""
-    text = data.decode(errors="backslashreplace")
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
-
-
 def flag_json(key: bytes, value: bytes) -> dict[str, Any]:
     """The data that the page needs to show a flag and to switch it."""
     return {"key": key.hex(), "value": value.decode(), "on": FLAGS[value.strip(JSON_SPACE)]}
-
-
-def switch_flag(coordinator: Coordinator, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Turn true into false or false into true, if the key still has the `expected` value. Its TTL stays."""
-    wire.fields(request, "database", "key", "expected")
-    store_of(coordinator)
-    database, expected = number_field(request, "database", OWN), text_field(request, "expected")
-    try:
-        key = bytes.fromhex(request["key"])
-    except (KeyError, TypeError, ValueError):
-        raise InvalidArgument("key: must be the key's bytes in hexadecimal", field="key") from None
-    if expected.strip(JSON_SPACE) not in FLAGS:
-        raise InvalidArgument('expected: must be "true" or "false"', field="expected")
-    value = b"false" if FLAGS[expected.strip(JSON_SPACE)] else b"true"
-    logger.info(
-        "%s asks to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
-    )
-    command = codec.encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database)
-    if outcome(coordinator.dispatch_once(command, timeout=SWITCH_S).value or b"") is None:
-        raise wire.HttpRefusal("it has changed since it was listed, so it was not switched.", http_code="conflict")
-    return flag_json(key, value)
-
-
-def count_locks(coordinator: Coordinator) -> int:
-    """How many locks and elected roles are held."""
-    state = store_of(coordinator).hold()
-    return sum(state.count(*names, OWN) for names in USERS_LOCKS)
-
-
-def list_locks(coordinator: Coordinator, request: Mapping[str, Any]) -> dict[str, Any]:
-    """The first roles and locks that are held, in the order of their names."""
-    wire.fields(request)
-    state = store_of(coordinator).hold()
-    found = [one for names in USERS_LOCKS for one in locks_in(state, names, PAGE_SIZE)]
-    locks = [
-        {
-            "name": readable(held.name.removeprefix(ROLE)),
-            "kind": "elected role" if held.name.startswith(ROLE) else "lock",
-            "holder": f"{holder:016x}",
-            "host": None if held.host is None else readable(held.host.encode()),
-            "pid": held.pid,
-            "age_s": None if held.pid is None else held.age_s,
-            "token": held.token,
-            "ttl_ms": round(held.left_s * 1000),
-        }
-        for holder, held in found[:PAGE_SIZE]
-    ]
-    return {"locks": locks, "total": count_locks(coordinator), "page_size": PAGE_SIZE}
-
-
-def locks_in(state: Snapshot, names: tuple[bytes, bytes | None], limit: int) -> Iterator[tuple[int, Held]]:
-    """The first locks of a range, each after its holder's id. _store/locks.pxd describes their values."""
-    for one in state.describe(*names, 0, limit, LOCK_BYTES, OWN):
-        value, name = one["value"], one["key"].removeprefix(LOCK_PREFIX)
-        token, holder, granted_ms = LOCK_VALUE.unpack_from(value.ljust(LOCK_VALUE.size, b"\0"))
-        age_ms = max(0, state.now_ms - granted_ms)
-        yield holder, held_from([name, token, one["ttl_ms"], age_ms, value[LOCK_VALUE.size :]])
-
-
-def problems_json(coordinator: Coordinator, *, shows_names: bool) -> dict[str, Any]:
-    """The fields of a report about the problems that running processes have posted.
-
-    Subjects and messages name keys and locks, so they are left out without `shows_names`.
-    """
-    state = store_of(coordinator).hold()
-    ranges = {
-        kind: span(b"%b%b%b:" % (LOCK_PREFIX, problems.PREFIX, kind.encode()), None, None) for kind in problems.KINDS
-    }
-    listed = []
-    for names in ranges.values():
-        for _, held in locks_in(state, names, PROBLEMS_OF_A_KIND):
-            if (one := problems.problem_of(held)) is not None:
-                host = None if one.host is None else readable(one.host.encode())
-                named = {"subject": readable(one.subject), "message": readable(one.message.encode())}
-                listed.append(
-                    {"kind": one.kind, "host": host, "pid": one.pid, "age_s": one.age_s}
-                    | (named if shows_names else {})
-                )
-    return {"problems": listed, "problem_counts": {kind: state.count(*names, OWN) for kind, names in ranges.items()}}
 
 
 def text_field(request: Mapping[str, Any], field: str) -> bytes:
@@ -202,3 +131,11 @@ def number_field(request: Mapping[str, Any], field: str, limit: int) -> int:
     if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found < limit:
         raise InvalidArgument(f"{field}: must be an integer from 0 to {limit - 1}", field=field)
     return found
+
+
+def hex_field(request: Mapping[str, Any], field: str) -> bytes:
+    """A name of the request, which may be any bytes."""
+    try:
+        return bytes.fromhex(request[field])
+    except (KeyError, TypeError, ValueError):
+        raise InvalidArgument(f"{field}: must be the name's bytes in hexadecimal", field=field) from None

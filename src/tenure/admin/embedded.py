@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from tenure.admin.contents import store_of
 from tenure.admin.control import MemberControl
@@ -17,12 +17,27 @@ from tenure.engine._network.addresses import format_address, parse_dial_address,
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
+    from tenure._store.machine import KeyValueMachine
     from tenure.admin.tls import ServerCertificate
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine._arguments import MemberArguments
     from tenure.engine.native import NativeEngine
 
-__all__ = ["start_admin", "start_endpoint"]
+__all__ = ["report_of", "start_admin", "start_endpoint"]
+
+
+def report_of(engine: NativeEngine, coordinator: Coordinator, control: MemberControl | None = None) -> MemberReport:
+    """Return the report of a member with a key-value store. With `control`, it has the addresses of all members."""
+    machine = engine.state_machine
+
+    def extras() -> dict[str, Any]:
+        found = {"keys": cast("KeyValueMachine", machine).count(), "redis": dict(engine.redis_counters)}
+        if control is not None:
+            with contextlib.suppress(TenureError):  # closed during the request
+                found["members"] = control.addresses()
+        return found
+
+    return MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
 
 
 def start_endpoint(
@@ -37,15 +52,7 @@ def start_endpoint(
     places: Mapping[str, str] | None = None,
 ) -> AdminServer:
     """See `serve` for the arguments, and `MemberControl` for `places`."""
-    machine = store_of(coordinator)
-
-    def extras() -> dict[str, Any]:
-        found = {"keys": machine.count(), "redis": dict(engine.redis_counters)}
-        with contextlib.suppress(TenureError):  # closed during the request
-            found["members"] = control.addresses()
-        return found
-
-    report = MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
+    store_of(coordinator)
     host, port = resolve_listen_address("admin", address)
     control = MemberControl(
         engine,
@@ -53,6 +60,7 @@ def start_endpoint(
         places=places,
         cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config),
     )
+    report = report_of(engine, coordinator, control)
     name, _ = split("admin", address)
     return AdminServer(
         report, host, port, control=control, token=token, certificate=certificate, insecure=insecure, name=name

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure.admin.client import ask_status
 from tenure.admin.report import status_for
-from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines
+from tenure.admin.sentences import headline_of, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
 
@@ -31,6 +31,7 @@ WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
 SUCCESSIONS = ("leader_lost", "handed_over")  # the causes of lapses that a new leader records
+WITH_NAMES = ("problems", "schedules")
 NO_ADDRESS = "Its admin address is not known here. Its own page has its numbers."
 
 
@@ -106,14 +107,22 @@ class GroupView:
                 one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
             else:
                 # Over loopback, that member has shown this one what the viewer may not be allowed to see.
-                one["report"] = {name: value for name, value in answer.items() if name != "problems"}
+                one["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
         reports = [one["report"] for one in members.values() if "report" in one]
         stopped = [f"member {one['member_id']} has stopped: {one['failure']}" for one in reports if one.get("failure")]
         notices = [f"reported by member {line}" for line in notice_lines(reports)]
         return {
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
-            "problems": [*stopped, *notices, *unreachable_lines(reports), *silent, *problem_lines([own])],
+            "headline": headline_of(own),
+            "problems": [
+                *job_lines([own]),
+                *problem_lines([own]),
+                *stopped,
+                *notices,
+                *unreachable_lines(reports),
+                *silent,
+            ],
             "lapses": lapses_of_group(reports),
         }
 

@@ -1,24 +1,29 @@
 """`Page`: the files of the admin page, the requests that it makes, and the access rules for stored data.
 
-The state of the group is as public as /status. Keys and locks need the admin token. Without a token they are shown only
-to this machine, and never to a web site that is open in its browser; see docs/internals/design/0015-admin-page.md.
+The state of the group is as public as /status. Stored data needs the admin token. Without a token it is shown only to
+this machine, never to a web site that is open in its browser, and cannot be changed; see
+docs/internals/design/0015-admin-page.md.
 """
 
 from __future__ import annotations
 
 import ipaddress
+from functools import partial
 from importlib import resources
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from tenure.admin import contents
+from tenure._observation.store_report import StoreReport
+from tenure.admin import contents, edits
 from tenure.admin.group_view import GroupView
+from tenure.admin.store_view import store_view
 from tenure.admin.wire import HttpRefusal
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from email.message import Message
 
+    from tenure._api.backend import Backend
     from tenure.admin.control import MemberControl
     from tenure.admin.report import MemberReport
 
@@ -33,8 +38,8 @@ HEADERS = {
     ),
 }
 PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
-ROUTES = {"/page/keys": contents.list_keys, "/page/locks": contents.list_locks}
-FLAG_ROUTE = "/page/flag"
+LISTINGS = {"/page/keys": contents.list_keys, "/page/service": contents.list_service}
+CHANGES = {"/page/flag": edits.switch_flag, "/page/setting": edits.edit_setting, "/page/run": edits.ask_for_run}
 
 
 class Page:
@@ -47,7 +52,7 @@ class Page:
 
     def __init__(
         self,
-        report: MemberReport,
+        report: MemberReport | StoreReport,
         control: MemberControl | None,
         *,
         host: str,
@@ -56,7 +61,11 @@ class Page:
         name: str | None = None,
     ) -> None:
         self._report = report
-        self._group = GroupView(report, control, https=https)
+        self._view: Callable[..., dict[str, Any]] = (
+            partial(store_view, report)
+            if isinstance(report, StoreReport)
+            else GroupView(report, control, https=https).current
+        )
         self._on_loopback = is_loopback(host)
         self._name = name
         self._has_token = has_token
@@ -69,7 +78,7 @@ class Page:
 
     def group(self, *, shows_names: bool) -> dict[str, Any]:
         """The state of the group."""
-        return self._group.current(shows_names=shows_names) | {"needs_token": self._has_token}
+        return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
 
     def check_source(self, headers: Message) -> None:
         """Refuse a request for stored data that comes from the wrong place. The server checks the token itself."""
@@ -93,13 +102,19 @@ class Page:
 
     def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Answer a request for stored data, which has passed all checks."""
-        if path in ROUTES:
-            return ROUTES[path](self._report.coordinator, request)
-        if path != FLAG_ROUTE:
+        if path in LISTINGS:
+            return LISTINGS[path](self._backend(), request)
+        if path not in CHANGES:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
-            raise HttpRefusal("Switching a flag needs an admin token, and this member has none.", http_code="forbidden")
-        return contents.switch_flag(self._report.coordinator, request, client)
+            raise HttpRefusal("A change needs an admin token, and this endpoint has none.", http_code="forbidden")
+        return CHANGES[path](self._backend(), request, client)
+
+    def _backend(self) -> Backend:
+        if not isinstance(self._report, StoreReport):
+            return contents.backend_of(self._report.coordinator)
+        self._report.backend.attach()
+        return self._report.backend
 
 
 def is_local_request(headers: Message, own_name: str | None) -> bool:

@@ -53,13 +53,52 @@ PROBLEMS = {
     "lock_waits_for_itself": "a thread waits for its own lock",
     "limits_uncounted": "rate limits cannot send their counts",
 }
+LATE = "no process has started its next run. Start one that takes part, or retire the job by deleting the key"
+MAX_JOB_LINES = 10
+
+
+def headline_of(report: dict[str, Any]) -> str | None:
+    """What is wrong with the service, if a job has failed or a setting is invalid."""
+    jobs = [one["name"] for one in report.get("schedules", ()) if one["is_failing"]]
+    count = report.get("problem_counts", {}).get("setting_invalid", 0)
+    settings = [one.get("subject") for one in report.get("problems", ()) if one["kind"] == "setting_invalid"]
+    parts = []
+    if jobs:
+        parts.append(f"the job {jobs[0]} has failed" if len(jobs) == 1 else f"{len(jobs)} jobs have failed")
+    if count > 1:
+        parts.append(f"{count} settings are invalid")
+    elif count:
+        parts.append(f"the setting {settings[0]} is invalid" if settings and settings[0] else "a setting is invalid")
+    text = ", and ".join(parts)
+    return text[:1].upper() + text[1:] or None
+
+
+def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """A line for each schedule whose last run has failed or whose next one is late, from the newest report."""
+    having = [report for report in reports if "schedules" in report]
+    with_errors = [report for report in having if any("error" in one for one in report["schedules"])]
+    lines = []
+    for one in max(with_errors or having, key=applied_index, default={}).get("schedules", ()):
+        if one["is_failing"] and one["state"] == "running":
+            lines.append(f"job {one['name']}: its last run has failed, and another is under way")
+        elif one["is_failing"]:
+            reason = one.get("error") or "see its log, or give the admin token for the details"
+            lines.append(f"job {one['name']}: its last run has failed: {reason}")
+        if one["is_late"]:
+            lines.append(f"job {one['name']}: {LATE} tenure:schedule:{one['name']}")
+    more = len(lines) - MAX_JOB_LINES
+    return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more about jobs: see `tenure schedules`"]
+
+
+def applied_index(report: dict[str, Any]) -> int:
+    return int(report.get("applied_index", 0))
 
 
 def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """A line for each problem that running processes have posted, from the newest report that has them."""
     having = [report for report in reports if "problems" in report]
     with_names = [report for report in having if any("message" in one for one in report["problems"])]
-    newest = max(with_names or having, key=lambda report: report["applied_index"], default={})
+    newest = max(with_names or having, key=applied_index, default={})
     lines = []
     for kind, count in newest.get("problem_counts", {}).items():
         what, listed = PROBLEMS.get(kind, kind), [one for one in newest["problems"] if one["kind"] == kind]

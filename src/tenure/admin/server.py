@@ -1,6 +1,6 @@
 """`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, the operations on a member.
 
-It runs in Python threads of the member's process and touches nothing but a `MemberReport` and a `MemberControl`, so it
+It runs in Python threads of the member's process and touches nothing but a report and a `MemberControl`, so it
 can be slow without affecting the group. A bounded number of requests is served at a time, each within a bounded time;
 others wait in the listen queue. A connection that has not sent a request yet gives way to later ones, so idle
 connections delay no request.
@@ -21,13 +21,16 @@ import os
 import socket
 import threading
 import time
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._core.reserve import must_refuse
+from tenure._observation.store_report import StoreReport
 from tenure._process.forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text, status_for
+from tenure.admin.store_view import store_metrics_text
 from tenure.config import check_listen_address
 from tenure.errors import AddressUnavailable, InvalidArgument, NotLeader, TenureError, TooLarge, Unauthorized
 
@@ -69,11 +72,11 @@ def check_token(token: str) -> str:
 
 
 class AdminServer:
-    """The endpoint of one member, listening from its construction until `close`."""
+    """The endpoint of one member or store, listening from its construction until `close`."""
 
     def __init__(
         self,
-        report: MemberReport,
+        report: MemberReport | StoreReport,
         host: str,
         port: int,
         *,
@@ -148,7 +151,7 @@ class BoundedServer(ThreadingHTTPServer):
 
     def __init__(
         self,
-        report: MemberReport,
+        report: MemberReport | StoreReport,
         control: MemberControl | None,
         token: bytes | None,
         certificate: ServerCertificate | None,
@@ -301,9 +304,11 @@ class AdminHandler(BaseHTTPRequestHandler):
         report = self.server.report
         match self.path.partition("?")[0]:
             case "/status":
-                self._answer_json(200, status_for(report, shows_names=self._may_see_data()))
+                status = report.status if isinstance(report, StoreReport) else partial(status_for, report)
+                self._answer_json(200, status(shows_names=self._may_see_data()))
             case "/metrics":
-                self._answer(200, "text/plain; version=0.0.4; charset=utf-8", metrics_text(report.status()))
+                text = store_metrics_text(report) if isinstance(report, StoreReport) else metrics_text(report.status())
+                self._answer(200, "text/plain; version=0.0.4; charset=utf-8", text)
             case "/health":
                 healthy = report.healthy()
                 answer: dict[str, Any] = {"healthy": healthy}

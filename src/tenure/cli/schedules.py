@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import os
-from datetime import UTC, timedelta
+from datetime import UTC
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from tenure._api.services.run_now import request_run
 from tenure._api.services.schedule_records import RECORDS, Record
-from tenure._api.services.timetables import date_of, timetable_of, zone_of
+from tenure._api.services.timetables import date_of, every_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan
 from tenure.cli.store_options import with_store
@@ -74,13 +74,6 @@ def row_of(key: bytes, value: bytes, now_ms: int) -> dict[str, Any]:
     if record.state != "new":
         row["last_run"] = date_of(record.due_ms, zone).isoformat(timespec="seconds")
     return row
-
-
-def every_of(recorded: object) -> object:
-    """Return the argument `every` that a record describes. An interval is written as "900s"."""
-    if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
-        return timedelta(seconds=float(recorded[:-1]))
-    return recorded
 
 
 def echo_table(rows: list[dict[str, Any]]) -> None:

@@ -63,7 +63,7 @@ def status(
 ) -> None:
     """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
     from tenure.admin.client import split_address
-    from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines, version_lines
+    from tenure.admin.sentences import job_lines, notice_lines, problem_lines, unreachable_lines, version_lines
 
     for address in addresses:
         try:
@@ -87,7 +87,7 @@ def status(
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
-        sentences = (notice_lines, unreachable_lines, version_lines, problem_lines)
+        sentences = (notice_lines, unreachable_lines, version_lines, job_lines, problem_lines)
         for line in (*errors, *hints, *(line for lines in sentences for line in lines(found))):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import re
 import shutil
+import time
 
 import pytest
 from tests.integration.cli.processes import plain
 
+import tenure.admin
 from tenure._api import problems
+from tenure._api.services import schedule_runner, settings_catalog
+from tenure._api.services.run_now import run_here
 
 from .endpoints import TOKEN
 
@@ -80,7 +85,7 @@ def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoi
     expect(page.locator("#lapses")).to_contain_text("handed leadership over")
     expect(page.locator("#latencies article", has_text="99% within")).to_have_count(4)
     expect(page.locator("body")).not_to_contain_text(re.compile("undefined|NaN|null"))
-    picture(page, "group", "main")
+    picture(page, "group", "#group")
 
     for id in set(endpoints) - {old}:
         cluster.stop(id, graceful=False)
@@ -88,7 +93,7 @@ def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoi
     expect(page.locator("#summary")).to_contain_text(f"member {old} cannot reach member")
     expect(page.locator("#lease-now")).to_contain_text("No lease")
     endpoints[old].close()
-    expect(page.locator("#summary")).to_contain_text("This member does not answer")
+    expect(page.locator("#summary")).to_contain_text("This endpoint does not answer")
 
 
 def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_token):
@@ -100,8 +105,9 @@ def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_toke
     enter(page, "wrong")
     expect(page.get_by_role("alert")).to_contain_text("That is not")
     enter(page, TOKEN)
-    expect(page.get_by_role("searchbox")).to_be_focused()
+    expect(page.locator("#service")).to_be_focused()
     expect(page.locator("#key-rows")).to_contain_text("other")
+    tab_to(page, page.get_by_role("searchbox"))
     page.keyboard.insert_text("shop:")
     expect(page.locator("#key-rows tbody tr")).to_have_count(3)
     switch = page.get_by_role("switch", name="shop:new-checkout")
@@ -113,7 +119,7 @@ def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_toke
         expect(page.locator("[data-heading='Fencing token']")).to_have_text(str(lock.token))
         expect(page.locator("[data-heading='Holder']")).to_contain_text(f"process {os.getpid()} on ")
         expect(page.locator("[data-heading='Since']")).to_contain_text("ago")
-        picture(page, "keys", "#data")
+        picture(page, "keys", "#keys")
 
     store["shop:new-checkout"] = b"changed elsewhere"
     page.keyboard.press("Space")  # the page's updates have left the focus on the switch
@@ -156,3 +162,98 @@ def test_a_foreign_name_for_loopback_shows_no_keys(page, store, without_token):
     page.goto(f"http://rebound.test:{without_token.port}/")
     expect(page.get_by_role("alert")).to_contain_text("has no admin token")
     expect(page.locator("body")).not_to_contain_text("private")
+
+
+@dataclasses.dataclass
+class Shop:
+    new_checkout: bool = False
+    page_size: int = 20
+    banner: str = ""
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    """A service with a failed job, a mistyped flag, a limit that refuses and a lock. Yields its store and settings."""
+    monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
+    monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
+    with tenure.open(tmp_path, cluster="shop", redis="127.0.0.1:0") as store, store.lock("import:catalogue", ttl=60):
+
+        @store.every("03:00", name="invoices", tz="Europe/Berlin")
+        def invoices():
+            if "mended" not in store:
+                raise ConnectionRefusedError("mail.internal:587 refused the connection")
+
+        run_here(store.every(900, name="expire-carts")(lambda: time.sleep(0.04)))
+        with pytest.raises(ConnectionRefusedError):
+            run_here(invoices)
+        store.set_many({"shop/new_checkout": b"ture", "shop/page_size": b"50"})
+        assert not all(store.limit("login:ada", 5, per=3600) for _ in range(6))
+        yield store, store.settings("shop/", Shop)
+
+
+def unlock(page, endpoint):
+    page.goto(f"http://127.0.0.1:{endpoint.port}/")
+    page.get_by_label("Admin token").focus()
+    enter(page, TOKEN)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("width", [1180, 360])
+def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, shop, width):
+    store, settings = shop
+    page.set_viewport_size({"width": width, "height": 800})
+    headline, job = page.locator("#summary h2"), page.locator("#schedule-rows tbody tr", has_text="invoices")
+    with tenure.admin.serve(store, token=TOKEN) as endpoint:
+        unlock(page, endpoint)
+        expect(headline).to_have_text("The job invoices has failed, and the setting shop/new_checkout is invalid")
+        expect(job).to_contain_text(re.compile(r"03:00, Europe/Berlin.*ago.*failed.*ConnectionRefusedError.*in \d"))
+        expect(page.locator("#setting-rows tbody tr").first).to_contain_text(re.compile("ture invalid.*true or false"))
+        expect(page.locator("#limit-rows")).to_contain_text("login:ada")
+        expect(page.locator("#service")).not_to_contain_text(re.compile(r"undefined|NaN|null|\[object"))
+        assert page.locator("#locks").bounding_box()["y"] < page.locator("#members").bounding_box()["y"]
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        if folder := os.environ.get("TENURE_PICTURES"):
+            clip = {"x": 0, "y": 0, "width": width, "height": page.locator("#members").bounding_box()["y"]}
+            page.screenshot(path=f"{folder}/admin-service-{width}.png", full_page=True, clip=clip, caret="initial")
+
+        page.get_by_role("button", name="Edit: shop/new_checkout").click()
+        page.get_by_role("combobox", name="Value").select_option("true")
+        page.get_by_role("button", name="Save").click()
+        expect(headline).to_have_text("The job invoices has failed")
+        assert settings.new_checkout is True
+
+        store["mended"] = b""
+        page.once("dialog", lambda dialog: dialog.accept())
+        job.get_by_role("button", name="Run now").click()
+        expect(job).to_contain_text("succeeded")
+        expect(headline).to_have_text("The group is working")
+
+
+@pytest.mark.long
+def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(page, shop):
+    store, _ = shop
+    row = page.locator("#setting-rows tbody tr", has_text="shop/banner")
+    with tenure.connect(store.engine.redis_address) as other, tenure.admin.serve(other, token=TOKEN) as endpoint:
+        unlock(page, endpoint)
+        expect(page.locator("#summary h2")).to_contain_text("The job invoices has failed")
+        expect(page.locator("#facts")).to_contain_text(store.engine.redis_address)
+        row.get_by_role("button").click()
+        page.get_by_role("textbox", name="Value").fill(MARKUP)
+        page.keyboard.press("Enter")
+        expect(row).to_contain_text(MARKUP)
+        expect(page.locator("img, b, #group:visible, #keys:visible")).to_have_count(0)
+
+        row.get_by_role("button").click()
+        store["shop/banner"] = b"changed elsewhere"
+        expect(row).to_contain_text("changed elsewhere")
+        expect(page.get_by_role("textbox", name="Value")).to_have_value(MARKUP)
+        page.get_by_role("button", name="Use the default").click()
+        expect(page.locator("#editor-error")).to_contain_text("has changed since")
+        page.keyboard.press("Escape")
+        row.get_by_role("button").click()
+        page.get_by_role("button", name="Use the default").click()
+        expect(row).to_contain_text("not set")
+        assert "shop/banner" not in store
+
+        store.close()
+        expect(page.locator("#summary h2")).to_have_text("The store does not answer")

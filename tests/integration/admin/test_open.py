@@ -14,7 +14,6 @@ from tests.integration.sharing.workers import keepers
 from tests.ports import free_addresses
 
 import tenure
-import tenure.admin
 from tenure.admin.client import ask_status, exchange
 from tenure.cli.app import app
 from tenure.errors import InvalidArgument
@@ -79,8 +78,6 @@ def test_the_endpoint_and_its_token_follow_a_shared_member(tmp_path):
         with tenure.open(tmp_path, shared=True) as store:
             store["kept"] = b"1"
             assert ask_status(address, timeout=10)["pid"] == holder.pid
-            with pytest.raises(InvalidArgument, match="admin="):
-                tenure.admin.serve(store)
             holder.kill()
             wait_until(lambda: ask_status(address)["pid"] == store.holder_pid != holder.pid, "the takeover", 40)
             assert store["kept"] == b"1"

@@ -20,7 +20,7 @@ from tenure.admin.wire import HttpRefusal
 
 from .endpoints import BEARER, ask
 
-ROUTES = ("/page/keys", "/page/locks", "/page/flag")
+ROUTES = ("/page/keys", "/page/service", "/page/flag", "/page/setting", "/page/run")
 
 
 @pytest.mark.parametrize("path", ROUTES)
@@ -152,7 +152,7 @@ def test_a_switch_needs_the_token_keeps_the_ttl_and_overwrites_no_change(store, 
 def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
     with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role, store.lock(b"\0own"):
         time.sleep(0.05)  # without a write, so that the age must come from the clock
-        locks = ask(without_token, "/page/locks", {})[1]["locks"]
+        locks = ask(without_token, "/page/service", {})[1]["locks"]["locks"]
         assert [(one["name"], one["kind"], one["token"]) for one in locks] == [
             ("scheduler", "elected role", role.token),
             ("nightly", "lock", lock.token),

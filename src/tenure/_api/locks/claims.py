@@ -9,6 +9,7 @@ import secrets
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from tenure._api import problems
+from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.commands import duration_ms
 from tenure._api.holders import own_note
@@ -183,6 +184,7 @@ class Claim:
         self._lost = True
         self.terms.bell.ring()
         if self._unreported.pop(None, False) and cause is not None:
+            count(activity_of(self.terms.backend).locks_lost)
             message = f"{self.terms} was lost while its block ran, so another client may have held it: {cause}"
             problems.log(logger, logging.WARNING, "%s", message)
             problems.report(self.terms.backend, "lock_lost", self.terms.name, message, lasting=False)

@@ -10,13 +10,14 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 
-from tenure._api import problems
+from tenure._api import problems, spans
 from tenure._api.backend import backend_of
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command, owner_from
 from tenure._api.locks.blocks import Block, Caller, Entry, ExitOfBlock
 from tenure._api.locks.claims import AsyncLoss, Claim, Loss, Terms, logger
 from tenure._api.locks.renewals import renewals
+from tenure._api.locks.waits import Wait
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.config import as_seconds
@@ -185,7 +186,7 @@ class Lock(LockObject[Loss]):
     def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:
         """Ask the group which process holds a lock of this name. Returns None if it is free."""
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(self._terms.backend.query(self._question(), limit_s))
+        return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
     def acquire(self, *, timeout: Duration | None = None) -> Self:
         """Take the lock until `release`. Unlike `with`, it never re-enters. Returns this object.
@@ -231,7 +232,8 @@ class Lock(LockObject[Loss]):
         try:
             keeper = renewals()
             keeper.add(claim)
-            claim.take(deadline)
+            with Wait(self._terms):
+                claim.take(deadline)
             keeper.keep(claim)
             if not self._admit(claim) and not self._terms.bell.wait_for(lambda: self._admit(claim), deadline - now_s()):
                 raise self._terms.held()
@@ -246,7 +248,7 @@ class Lock(LockObject[Loss]):
                 return
             if claim.may_be_held and may_wait():
                 with contextlib.suppress(TenureError):  # it expires anyway
-                    self._terms.backend.send(claim.request(locks.GIVE_BACK), claim.leave_s)
+                    spans.send(self._terms.backend, claim.request(locks.GIVE_BACK), claim.leave_s)
                 keeper.forget(claim)
                 return
         except BaseException:
@@ -272,7 +274,7 @@ class AsyncLock(LockObject[AsyncLoss]):
     async def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:  # noqa: ASYNC109
         """As `Lock.owner`."""
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(await self._terms.backend.query_async(self._question(), limit_s))
+        return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
         """As `Lock.acquire`."""
@@ -311,7 +313,8 @@ class AsyncLock(LockObject[AsyncLoss]):
         try:
             keeper = renewals()
             keeper.add(claim)
-            await claim.take_async(deadline)
+            with Wait(self._terms):
+                await claim.take_async(deadline)
             keeper.keep(claim)
             if not await self._terms.bell.wait_for_async(lambda: self._admit(claim), deadline - now_s()):
                 raise self._terms.held()
@@ -338,7 +341,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         keeper = renewals()
         try:
             with contextlib.suppress(TenureError):  # it expires anyway
-                await self._terms.backend.send_async(claim.request(locks.GIVE_BACK), claim.leave_s)
+                await spans.send_async(self._terms.backend, claim.request(locks.GIVE_BACK), claim.leave_s)
             keeper.forget(claim)
         except BaseException:
             keeper.look_soon()

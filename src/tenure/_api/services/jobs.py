@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime  # noqa: TC003 - `Run` resolves its annotations
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from tenure._api import spans
 from tenure._process import ending
 from tenure._process.forks import this_process
 from tenure.errors import Closed, InvalidArgument
@@ -21,7 +22,7 @@ from tenure.errors import Closed, InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-__all__ = ["Job", "Outcome", "Run", "caller_of", "failure_text", "logger"]
+__all__ = ["Job", "Outcome", "Run", "caller_of", "failure_text", "logger", "span_of"]
 
 logger = logging.getLogger("tenure.schedules")
 
@@ -81,8 +82,9 @@ class Job:
         """Call the function, and wait for it."""
         self.thread = threading.get_ident()
         try:
-            result = self._call(self.run)
-            return Outcome("done" if not inspect.isawaitable(result) or self._await(result) else "interrupted")
+            with span_of(self._name, self.run):
+                result = self._call(self.run)
+                return Outcome("done" if not inspect.isawaitable(result) or self._await(result) else "interrupted")
         except BaseException as error:  # `sys.exit()` in a job must not end the schedule
             if not self._here[0]:
                 raise  # ... but it does end a child that the job has forked
@@ -143,6 +145,12 @@ class Job:
         except SystemExit as error:
             return error
         return None
+
+
+def span_of(name: str, run: Run) -> contextlib.AbstractContextManager[object]:
+    """The span around one attempt."""
+    facts = {"name": name, "due": run.due.isoformat(), "attempt": run.attempt}
+    return spans.work(f"run {name}", {f"tenure.schedule.{key}": value for key, value in facts.items()})
 
 
 def failure_text(error: BaseException) -> str:

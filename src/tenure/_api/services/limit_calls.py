@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tenure._api import spans
 from tenure._api.commands import deadline_of
 from tenure._api.services import limit_counters as counters
+from tenure._api.services.limit_refusals import note_refusal
 from tenure._api.services.limit_windows import check_amounts, name_of
 from tenure._process.hosts import may_keep_threads
 from tenure.config import as_seconds
@@ -14,8 +16,10 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.backend import Backend
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
+    from tenure._api.services.limit_windows import Name
     from tenure._api.services.limits import Decision, Limiter
     from tenure._api.services.registry import Services
     from tenure.config import Duration
@@ -66,11 +70,14 @@ class LimitCalls:
             limiter = self._limiter_of(key)
         if limiter is None:
             check_amounts(limit, cost)
-            steps = counters.count_alone(name_of(key, per, sliding), limit, cost)
-            return counters.perform(self._groups.owner_of(key), steps, deadline_of(timeout))
+            backend, name = self._groups.owner_of(key), name_of(key, per, sliding)
+            steps = counters.count_alone(name, limit, cost)
+            return noted(counters.perform(backend, steps, deadline_of(timeout)), backend, name, limit)
         decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
         if decision is None:
-            return limiter.wait(limiter.decide(name_of(key, per, sliding), limit, cost, exact, deadline_of(timeout)))
+            waits = limiter.decide(name_of(key, per, sliding), limit, cost, exact, deadline_of(timeout))
+            with spans.call("limit"):
+                return limiter.wait(waits)
         return decision
 
     def peek_limit(
@@ -111,6 +118,12 @@ class LimitCalls:
         return limiter
 
 
+def noted(decision: Decision, backend: Backend, name: Name, limit: int) -> Decision:
+    if not decision.allowed:
+        note_refusal(backend, name, limit)
+    return decision
+
+
 class AsyncLimitCalls:
     """A base of `AsyncKeyValue`."""
 
@@ -136,12 +149,14 @@ class AsyncLimitCalls:
             limiter = store._limiter_of(key)
         if limiter is None:
             check_amounts(limit, cost)
-            steps = counters.count_alone(name_of(key, per, sliding), limit, cost)
-            return await counters.perform_async(store._groups.owner_of(key), steps, deadline_of(timeout))
+            backend, name = store._groups.owner_of(key), name_of(key, per, sliding)
+            steps = counters.count_alone(name, limit, cost)
+            return noted(await counters.perform_async(backend, steps, deadline_of(timeout)), backend, name, limit)
         decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
         if decision is None:
             waits = limiter.decide(name_of(key, per, sliding), limit, cost, exact, deadline_of(timeout))
-            return await limiter.wait_async(waits)
+            with spans.call("limit"):
+                return await limiter.wait_async(waits)
         return decision
 
     async def peek_limit(

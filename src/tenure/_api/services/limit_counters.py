@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from tenure._api import commands
+from tenure._api import commands, spans
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
 from tenure._api.reads import TTL_MS, VALUES, read, read_async
@@ -64,7 +64,7 @@ def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
             result: T = end.value
             return result
         left_s = left_of(deadline)
-        reply = outcome(backend.send(step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
+        reply = outcome(spans.send(backend, step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
 
 
 async def perform_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
@@ -77,7 +77,7 @@ async def perform_async(backend: Backend, steps: Steps[T], deadline: float | Non
             result: T = end.value
             return result
         if isinstance(step, bytes):
-            reply = outcome(await backend.send_async(step, left_of(deadline)))
+            reply = outcome(await spans.send_async(backend, step, left_of(deadline)))
         else:
             reply = await read_async(backend, *step, left_of(deadline))
 

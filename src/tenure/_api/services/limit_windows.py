@@ -1,8 +1,8 @@
 """`Window`: what one process knows of one rate limit until its window ends. `Question`: a request that waits for more.
 
-Callers change only `seen_at`, and `passed` by one atomic step. The background thread changes everything else. It writes
-`others` before `confirmed` and `grant`, and callers read them in the opposite order. So a caller that gets new credit
-also sees the count that came with it, and no lock is needed.
+Callers change only `seen_at`, `has_refused`, and `passed` by one atomic step. The background thread changes everything
+else. It writes `others` before `confirmed` and `grant`, and callers read them in the opposite order. So a caller that
+gets new credit also sees the count that came with it, and no lock is needed.
 
 A fixed window is the TTL of its counter, so no wall clock is involved. A sliding window has a counter for each `per` of
 Unix time, and adds the part of the previous counter that the last `per` seconds still cover.
@@ -100,11 +100,12 @@ class Window:
         seen_at: when the group last showed its count; 0: never.
         end: when it ends. Unless `is_end_known`, that is a guess, and no request is refused from memory.
         grant: the credit that the process had before it learned the count.
+        has_refused: whether a refusal was noted for operators. Until then, the compiled shortcut refuses nothing.
     """
 
     __slots__ = (
-        "confirmed", "counters", "end", "grant", "is_end_known", "name", "others", "passed", "previous", "seen_at",
-        "slides", "ttl_ms",
+        "confirmed", "counters", "end", "grant", "has_refused", "is_end_known", "name", "others", "passed", "previous",
+        "seen_at", "slides", "ttl_ms",
     )  # fmt: skip
 
     def __init__(self, name: Name, now: float) -> None:
@@ -118,6 +119,7 @@ class Window:
             self.counters = (counter,)
             self.ttl_ms, self.end = per_ms, now + per
         self.is_end_known = self.slides
+        self.has_refused = False
         self.passed = Tally()
         self.confirmed = self.others = self.previous = 0
         self.seen_at = 0.0

@@ -28,9 +28,11 @@ import contextlib
 import math
 from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
+from tenure._api.activity import activity_of
 from tenure._api.codec import UNDECIDED, LimitShortcut
 from tenure._api.services.limit_counters import number_in
 from tenure._api.services.limit_credit import NO_GRANT, UNIT_BITS
+from tenure._api.services.limit_refusals import note_refusal
 from tenure._api.services.limit_sender import NO_ANSWER, Sender
 from tenure._api.services.limit_windows import Decision, Question, Window, check_amounts, name_of
 from tenure._process.background import Overdue, background
@@ -75,7 +77,10 @@ class Limiter:
         self._windows = sender.windows
         self._is_used = False
         constants = (EXACT_UP_TO, SHARES, UNIT_BITS, FRESH_S)
-        shortcut = LimitShortcut(sender.windows, sender.unsent, Decision, constants, self._report, self.decide_now)
+        refusals = activity_of(backend).limit_refusals
+        shortcut = LimitShortcut(
+            sender.windows, sender.unsent, refusals, Decision, constants, self._report, self.decide_now
+        )
         self.decide_quickly: Callable[[Key, int, Duration, int, bool, bool | None], Decision | None]
         self.decide_quickly = shortcut.decide_now
 
@@ -90,7 +95,9 @@ class Limiter:
         name, now = name_of(key, per, sliding), now_s()
         if cost > limit:
             self._check()
-            return Window(name, now).refusal(limit, cost, now)
+            refusal = Window(name, now).refusal(limit, cost, now)  # first, since it checks the name
+            note_refusal(self._backend, name, limit)
+            return refusal
         window = self._window(name, now)
         if exact is not None:
             share = limit // SHARES or 1
@@ -99,6 +106,8 @@ class Limiter:
         if (decision := self._pass_ahead(window, limit, cost, share, exact, now)) is not None:
             return decision
         if is_known_to_be_full(window, limit, cost, now) and self._is_fresh(window, now):
+            note_refusal(self._backend, name, limit)
+            window.has_refused = True
             return window.refusal(limit, cost, now)
         return None
 
@@ -189,6 +198,8 @@ class Limiter:
                 raise outcome
             if outcome is None:
                 outcome = self.decide_now(name[0], limit, name[1], cost, name[2], exact)
+            elif not outcome.allowed:
+                note_refusal(self._backend, name, limit)
             if outcome is not None or now_s() >= until:
                 return outcome
         return None  # a signal handler has forked, and this is the child

@@ -111,6 +111,10 @@ class Services:
             own_writes.remove(feed)
         return first
 
+    def feeds(self) -> list[LiveSettings]:
+        """All settings objects."""
+        return list(self._feeds.copy().values())
+
     def begin_in_worker(self) -> None:
         """Continue the schedules and the callbacks of a server's main process. It returns at once."""
         if self._for_workers:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api import commands, reads
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.locks import Lock
-from tenure._api.services.jobs import Run, failure_text
+from tenure._api.services.jobs import Run, failure_text, span_of
 from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record, replace_record
 from tenure._api.services.timetables import date_of
 from tenure._process.background import background
@@ -77,9 +77,10 @@ def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
             record = plan.record(replace(last.next_run(max(now_ms, last.due_ms + 1)), token=lock.token))
             if (written := write(seen, record)) is not None:
                 break
-        error = None
+        run, error = Run(date_of(record.due_ms, plan.zone), 1, lock.token, lock.lost, Flag()), None
         try:
-            yield Run(date_of(record.due_ms, plan.zone), 1, lock.token, lock.lost, Flag())
+            with span_of(plan.name, run):
+                yield run
         except BaseException as raised:
             error = failure_text(raised)
             raise

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import json
 from dataclasses import asdict, dataclass, replace
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from tenure._api import reads
 from tenure._api.codec import transaction
@@ -88,7 +88,7 @@ class Record:
         try:
             got = json.loads(value)
             run = (int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
-            numbers = {name: int(got[name]) for name in OPTIONAL_NUMBERS if got.get(name) is not None}
+            numbers: dict[str, Any] = {name: int(got[name]) for name in OPTIONAL_NUMBERS if got.get(name) is not None}
             record = Record(*run, got.get("every"), got.get("tz"), **numbers)
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             record = None

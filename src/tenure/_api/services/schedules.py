@@ -11,7 +11,7 @@ from datetime import datetime  # noqa: TC003 - `LastRun` resolves its annotation
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
-from tenure._api import commands, reads
+from tenure._api import commands, reads, spans
 from tenure._api.services.jobs import Run, caller_of, logger
 from tenure._api.services.schedule_records import REQUESTS, Record
 from tenure._api.services.schedule_runner import Runner
@@ -88,7 +88,7 @@ class Schedule(Generic[P, R]):
         """
         scheduler = self._scheduler()
         request = commands.set(self._plan.request_key, b"%d" % (time.time() * 1000), None, None)
-        commands.outcome(scheduler.backend.send(request, None))
+        commands.outcome(spans.send(scheduler.backend, request, None))
         scheduler.wake(self._plan.name)
 
     def last_run(self) -> LastRun | None:

@@ -14,6 +14,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import own_writes, problems, reads
+from tenure._api.services.settings_catalog import keep_listed
+from tenure._api.services.settings_fields import fields_of
 from tenure._api.services.settings_models import Builder, Unfit
 from tenure._api.services.settings_proxy import proxy_of
 from tenure._api.snapshots import span
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tenure._api.backend import Backend
+    from tenure._api.services.settings_catalog import Field
 
 __all__ = ["LiveSettings", "Stored"]
 
@@ -99,6 +102,8 @@ class LiveSettings:
         self.prefix = prefix
         self._name = prefix.decode(errors="replace")
         self._builder = Builder(model)
+        self._model = model
+        self._fields: Mapping[str, Field] = {}
         self._strict = strict
         self._state = State(Stored({}, 0), None, {}, {})
         self._told: Any = None  # the instance that the callbacks have seen last
@@ -171,9 +176,18 @@ class LiveSettings:
             raise InvalidArgument(f"the settings below {self._name!r} are invalid: {unfit}", field="model") from unfit
         self._state = state
         self.current = self._told = state.instance
+        self._describe()
         self._fresh_until = now_s() + MAX_AGE_S
         if stored.outage is None:
             self._follower.get().read_at = now_s()
+
+    def _describe(self) -> None:
+        try:
+            self._fields = fields_of(self._model)
+        except Exception as error:  # a default factory may raise anything, and the settings work without the page
+            if is_from_signal_handler(error):
+                raise
+            logger.warning("the admin page cannot show the settings below %r", self._name, exc_info=True)
 
     def start(self) -> None:
         """Report how the beginning went, and follow the store."""
@@ -233,6 +247,8 @@ class LiveSettings:
         follower = self._follower.get()
         if follower.task is None:
             follower.task = background().spawn(self._follow(follower))
+            listing = background().spawn(keep_listed(self._backend, self.prefix, self._fields))
+            follower.task.add_done_callback(lambda _: listing.cancel())
             for name in self._state.errors:  # the process that has found them may have had no thread to say so
                 self._post_notice(name, self._state)
 

@@ -14,7 +14,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Timetable", "date_of", "description_of", "latest_due", "timetable_of", "zone_of"]
+__all__ = ["Timetable", "date_of", "description_of", "every_of", "latest_due", "timetable_of", "zone_of"]
 
 Timetable: TypeAlias = "Callable[[int], int]"  # returns the first due instant after the given one
 
@@ -81,6 +81,13 @@ def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
         return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
     name = str(zone)
     return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name  # an address differs
+
+
+def every_of(recorded: object) -> object:
+    """Return the argument `every` that a record describes. An interval is written as "900s"."""
+    if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
+        return timedelta(seconds=float(recorded[:-1]))
+    return recorded
 
 
 def timetable_of(every: object, zone: tzinfo) -> Timetable:

@@ -33,7 +33,7 @@ export function showSummary(tone, headline, detail, problems = []) {
   show("summary", element(`div.card.${tone}`, element("h2", headline), element("p", detail), list));
 }
 
-function summarize(own, { members, problems }) {
+function summarize(own, { members, headline, problems }) {
   const voters = members.filter((member) => member.voter).length;
   const reached = members.filter(({ id, voter }) => voter && (id === own.member_id || isConnected(id, own))).length;
   const majority = Math.floor(voters / 2) + 1;
@@ -44,6 +44,8 @@ function summarize(own, { members, problems }) {
     showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
   } else if (!own.leader) {
     showSummary("bad", `Member ${own.member_id} knows no leader`, `Its reads and writes wait until there is one.${needs}`, problems);
+  } else if (headline) {
+    showSummary("bad", headline, `The group has a leader, member ${own.leader}.${needs}`, problems);
   } else if (problems.length) {
     showSummary("warn", "The group has a leader, but needs attention", leads, problems);
   } else {

@@ -1,0 +1,55 @@
+"""`Activity`: what the callers of one store have met in this process, counted for its metrics.
+
+Any thread. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+from tenure._api.codec import Tally
+from tenure._process.forks import PerProcess
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+
+__all__ = ["Activity", "activity_of", "count"]
+
+MAX_TOTAL = 2**62
+
+
+class Activity:
+    """Sums that only grow.
+
+    Attributes:
+        limit_refusals: requests that a rate limit has refused.
+        lock_attempts: calls that have asked the group for a lock or a role, and have ended.
+        lock_wait_us: the time that they have taken.
+        lock_timeouts: those of them that another holder has outlasted.
+        locks_lost: locks and roles that were lost while their block ran.
+        posted_limits: the limits whose refusals were posted to the group, and until when that is not repeated.
+    """
+
+    def __init__(self) -> None:
+        self.limit_refusals = Tally()
+        self.lock_attempts = Tally()
+        self.lock_wait_us = Tally()
+        self.lock_timeouts = Tally()
+        self.locks_lost = Tally()
+        self.posted_limits: tuple[set[object], float] = (set(), 0.0)
+
+
+activities: PerProcess[WeakKeyDictionary[Backend, Activity]] = PerProcess(WeakKeyDictionary)
+
+
+def activity_of(backend: Backend) -> Activity:
+    """Return the sums of a backend."""
+    known = activities.get()
+    return known.get(backend) or known.setdefault(backend, Activity())
+
+
+def count(tally: Tally, amount: int = 1) -> None:
+    """Add to one of the sums."""
+    if amount > 0:
+        tally.add(amount, MAX_TOTAL)

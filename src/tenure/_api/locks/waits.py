@@ -1,0 +1,41 @@
+"""`Wait`: measures a caller's request for a lock, for the metrics and as a span."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure._api import spans
+from tenure._api.activity import activity_of, count
+from tenure._api.locks.claims import ROLE
+from tenure._process.clock import now_s
+from tenure.errors import LockHeld
+
+if TYPE_CHECKING:
+    from tenure._api.locks.claims import Terms
+
+__all__ = ["Wait"]
+
+
+class Wait:
+    """For one `with` around the request."""
+
+    __slots__ = ("_activity", "_began", "_span")
+
+    def __init__(self, terms: Terms) -> None:
+        self._activity = activity_of(terms.backend)
+        self._began = now_s()
+        self._span = spans.NO_SPAN
+        if spans.tracer() is not None:
+            name = terms.name.removeprefix(ROLE).decode(errors="backslashreplace")
+            self._span = spans.call("elected" if terms.name.startswith(ROLE) else "lock", {"tenure.lock.name": name})
+
+    def __enter__(self) -> None:
+        self._span.__enter__()
+
+    def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> None:
+        activity = self._activity
+        count(activity.lock_attempts)
+        count(activity.lock_wait_us, round((now_s() - self._began) * 1e6))
+        if isinstance(error, LockHeld):
+            count(activity.lock_timeouts)
+        self._span.__exit__(kind, error, traceback)

@@ -1,0 +1,70 @@
+"""Which rate limits refuse requests, for the admin page and the metrics.
+
+A process posts a notice (see `problems.py`) whose name states the limit. It posts few of them, because refusals come in
+floods and the clients choose the keys. The compiled shortcut only counts: it leaves the first refusal of a window to
+Python, and then two each second.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api.activity import activity_of, count
+from tenure._api.codec import locks
+from tenure._api.holders import notice_request
+from tenure._api.locks.claims import MAX_NAME
+from tenure._api.services.limit_windows import window_ms
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.hosts import may_keep_threads
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+    from tenure._api.holders import Held
+    from tenure._api.services.limit_windows import Name
+
+__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "refusing_limit_of"]
+
+PREFIX = b"\0refusing:"  # then the window's length in milliseconds, the limit and the key
+SHOWN_S = 60.0
+PERIOD_S = 20.0
+MAX_POSTED = 10  # by one process in one period
+
+
+class RefusingLimit(NamedTuple):
+    """A limit that has refused a request `ago_s` seconds ago, and perhaps since."""
+
+    key: bytes
+    limit: int
+    per_s: float
+    ago_s: float
+
+
+def note_refusal(backend: Backend, name: Name, limit: int) -> None:
+    """Count a refused request, and have its limit shown. Any thread; it takes no lock."""
+    activity = activity_of(backend)
+    count(activity.limit_refusals)
+    posted, until = activity.posted_limits
+    if (now := now_s()) >= until:
+        posted, _ = activity.posted_limits = (set(), now + PERIOD_S)
+    if len(posted) < MAX_POSTED and name not in posted and may_keep_threads():
+        posted.add(name)
+        background().start(partial(post, backend, name, limit))
+
+
+async def post(backend: Backend, name: Name, limit: int) -> None:
+    notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
+    with contextlib.suppress(TenureError):  # the next period posts it again
+        await backend.send_async(notice_request(locks.TAKE, notice[:MAX_NAME], SHOWN_S), None)
+
+
+def refusing_limit_of(held: Held) -> RefusingLimit | None:
+    """Return the limit that a lock stands for, if it is such a notice."""
+    try:
+        per_ms, limit, key = held.name.removeprefix(PREFIX).split(b":", 2)
+        return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, SHOWN_S - held.left_s))
+    except (ValueError, OverflowError):
+        return None

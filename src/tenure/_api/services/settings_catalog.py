@@ -1,0 +1,108 @@
+"""Which settings the running processes use, with their types and defaults, for an admin page in any other process.
+
+Each field is a notice (see `problems.py`) that is named after its key. A process lists the notices first, and writes
+only what is missing, different or about to expire. So the writes do not grow with the number of processes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api.codec import locks
+from tenure._api.holders import MAX_NOTE, held_from, holders_command, notice_request
+from tenure._api.locks.claims import MAX_NAME
+from tenure._api.snapshots import span
+from tenure._process.forks import PerProcess
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure._api.backend import Backend
+    from tenure._api.holders import Held
+
+__all__ = ["PREFIX", "Field", "field_of", "keep_listed"]
+
+PREFIX = b"\0setting:"
+TTL_S = 600.0
+REVIEW_S = 120.0
+SETTLING_S = 1.0  # a short command, or a child that is forked for one job, writes nothing
+RETRY_S = 10.0
+MAX_FIELDS = 500  # of one process, which may have a settings object for each of its tenants
+MAX_TEXT = 200
+
+listed: PerProcess[set[object]] = PerProcess(set)
+
+
+class Field(NamedTuple):
+    """What a model says about one of its fields.
+
+    Attributes:
+        type: its type, as a program writes it.
+        default: its default as JSON. None: it has none.
+        choices: all its values as JSON, if it has only a few.
+    """
+
+    type: str
+    default: str | None = None
+    choices: tuple[str, ...] = ()
+
+    def encode(self) -> bytes:
+        """The note of its notice. The first line would name a process."""
+        short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
+        notes = (
+            b"\n" + json.dumps(one._asdict(), ensure_ascii=False).encode(errors="replace")
+            for one in (self, short, Field(""))
+        )
+        return next(note for note in notes if len(note) <= MAX_NOTE)
+
+
+def cut(text: str) -> str:
+    return text if len(text) <= MAX_TEXT else text[:MAX_TEXT] + "…"
+
+
+def field_of(held: Held) -> Field | None:
+    """Return the field that a notice describes. Any client may have written its note."""
+    try:
+        got = json.loads(held.remark)
+        default = None if got["default"] is None else str(got["default"])
+        return Field(str(got["type"]), default, tuple(map(str, got["choices"])))
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return None
+
+
+async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field]) -> None:
+    """Keep the notices of one settings object until this is cancelled. Only the background thread."""
+    await asyncio.sleep(SETTLING_S)
+    named = ((PREFIX + prefix + name.encode(errors="replace"), field) for name, field in fields.items())
+    notes = {name: field.encode() for name, field in named if len(name) <= MAX_NAME}
+    own, known = {(id(notes), name) for name in notes}, listed.get()
+    if not notes or len(known) + len(own) > MAX_FIELDS:
+        return
+    known |= own
+    try:
+        while True:
+            try:
+                await review(backend, prefix, notes)
+            except TenureError as error:  # a leader of release 3757888 keeps no notes
+                await asyncio.sleep(RETRY_S if error.retryable else REVIEW_S)
+            else:
+                await asyncio.sleep(REVIEW_S)
+    finally:
+        known -= own
+
+
+async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
+    first, end = span(PREFIX + prefix, None, None)
+    found = {
+        one.name: one for one in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
+    }
+    for name, note in notes.items():
+        held = found.get(name)
+        if held is not None and held.remark.encode() != note[1:]:  # a renewal would keep the former note
+            await backend.send_async(notice_request(locks.GIVE_BACK, name), None)
+            held = None
+        if held is None or held.left_s < TTL_S / 2:
+            await backend.send_async(notice_request(locks.TAKE, name, TTL_S, note), None)

@@ -1,0 +1,70 @@
+"""Describes the fields of a settings model to operators. It calls the model's default factories."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import re
+from enum import Enum
+from typing import Any, Literal, get_args, get_origin, get_type_hints
+
+from tenure._api.services.settings_catalog import Field
+
+__all__ = ["fields_of"]
+
+MODULE = re.compile(r"(?:[\w<>]+\.)+(?=[A-Za-z_])")  # what precedes the name of a class
+
+
+def fields_of(model: Any) -> dict[str, Field]:
+    """Return the fields of a dataclass or a pydantic model, by the name that their keys end with."""
+    if hasattr(model, "__pydantic_validator__"):
+        return pydantic_fields(model)
+    hints = get_type_hints(model)
+    return {
+        one.name: described(hints[one.name], dataclass_default(one)) for one in dataclasses.fields(model) if one.init
+    }
+
+
+def dataclass_default(field: dataclasses.Field[Any]) -> str | None:
+    default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+    return None if default is dataclasses.MISSING else as_json(default)
+
+
+def pydantic_fields(model: Any) -> dict[str, Field]:
+    """Pydantic's own encoder hides a `SecretStr`."""
+    from pydantic_core import to_jsonable_python
+
+    found = {}
+    for name, one in (getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})).items():
+        if one.is_required():
+            default = None
+        elif getattr(one, "default_factory_takes_validated_data", False):
+            default = "computed from the other fields"
+        else:
+            value = one.get_default(call_default_factory=True)
+            default = as_json(to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64"))
+        found[one.validation_alias if isinstance(one.validation_alias, str) else name] = described(
+            one.annotation, default
+        )
+    return found
+
+
+def described(hint: Any, default: str | None) -> Field:
+    if get_origin(hint) is Literal:
+        return Field("choice", default, tuple(map(as_json, get_args(hint))))
+    if get_origin(hint) is None and isinstance(hint, type):
+        choices = (True, False) if hint is bool else tuple(hint) if issubclass(hint, Enum) else ()
+        return Field(hint.__name__, default, tuple(map(as_json, choices)))
+    return Field(MODULE.sub("", str(hint)), default)
+
+
+def as_json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, default=plain, skipkeys=True)
+
+
+def plain(value: Any) -> object:
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=repr)  # the same in every process
+    return dataclasses.asdict(value) if dataclasses.is_dataclass(value) and not isinstance(value, type) else str(value)

@@ -1,0 +1,152 @@
+"""OpenTelemetry spans for what a caller waits for, once the application has set a tracer provider.
+
+This module never imports OpenTelemetry first. Without it, each function costs one look into `sys.modules`. A read from
+memory gets no span. Neither does the background thread, where an exporter would delay the renewal of locks. A span has
+no key and no value, since both may be personal data. Any thread.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure._api.backend import Backend
+from tenure._api.codec import locks
+from tenure._api.codec_python import REDIS
+from tenure._process.background import background
+from tenure._version import __version__
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+    from tenure._store.reading import View
+
+__all__ = ["NO_SPAN", "call", "fence", "fence_async", "query", "query_async", "send", "send_async", "tracer", "work"]
+
+T = TypeVar("T")
+
+API = "opentelemetry.trace"
+SWITCH = "OTEL_PYTHON_DISABLED_INSTRUMENTATIONS"
+NO_SPAN: AbstractContextManager[object] = nullcontext()
+
+modules = sys.modules
+
+
+def tracer() -> Any:
+    """Return the tracer for the caller, or None."""
+    if API not in modules:
+        return None
+    try:
+        provider = modules[API].get_tracer_provider()
+    except AttributeError:  # another thread is importing it, or the import is blocked
+        return None
+    found = tracer_of(provider)
+    return None if found is None or background().is_current_thread() else found
+
+
+@functools.lru_cache(1)
+def tracer_of(provider: Any) -> Any:
+    api, disabled = modules[API], {name.strip() for name in os.environ.get(SWITCH, "").split(",")}
+    if isinstance(provider, api.ProxyTracerProvider | api.NoOpTracerProvider) or disabled & {"tenure", "*"}:
+        return None
+    return provider.get_tracer("tenure", __version__)
+
+
+def call(operation: str, attributes: Mapping[str, str] | None = None) -> AbstractContextManager[object]:
+    """Return the span of a call that leaves the process."""
+    if (found := tracer()) is None:
+        return NO_SPAN
+    facts = {"db.system.name": "tenure", "db.operation.name": operation, **(attributes or {})}
+    return Ending(found.start_span(f"tenure {operation}", kind=modules[API].SpanKind.CLIENT, attributes=facts))
+
+
+def work(name: str, attributes: Mapping[str, object]) -> AbstractContextManager[object]:
+    """Return a span around the application's code. It is the parent of the spans that begin inside it."""
+    if (found := tracer()) is None:
+        return NO_SPAN
+    span: AbstractContextManager[object] = found.start_as_current_span(f"tenure {name}", attributes=attributes)
+    return span
+
+
+class Ending(AbstractContextManager[object]):
+    """Ends a span that is never the current one, so an interrupted caller leaves the context as it was."""
+
+    def __init__(self, span: Any) -> None:
+        self._span = span
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception):  # only its class, since a message may name a key
+            self._span.set_attribute("error.type", type(error).__name__)
+            self._span.set_status(modules[API].StatusCode.ERROR)
+        self._span.end()
+
+
+# ----------------------------------------------------------------------------- the calls of `Backend`, with their spans
+
+
+def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
+    """See `Backend.send`."""
+    if API not in modules:
+        return backend.send(request, timeout_s)
+    with call(operation_of(request)):
+        return backend.send(request, timeout_s)
+
+
+def send_async(backend: Backend, request: bytes, timeout_s: float | None) -> Awaitable[bytes]:
+    """See `Backend.send`."""
+    if API not in modules:
+        return backend.send_async(request, timeout_s)
+    return awaited(operation_of(request), backend.send_async, request, timeout_s)
+
+
+def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Any:
+    """See `Backend.query`."""
+    if API not in modules:
+        return backend.query(command, timeout_s)
+    with call(command[0].decode()):
+        return backend.query(command, timeout_s)
+
+
+def query_async(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Awaitable[Any]:
+    """See `Backend.query`."""
+    if API not in modules:
+        return backend.query_async(command, timeout_s)
+    return awaited(command[0].decode(), backend.query_async, command, timeout_s)
+
+
+def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:
+    """See `Backend.fence`."""
+    if API not in modules or not must_ask(backend):
+        return backend.fence(deadline)
+    with call(operation.decode()):
+        return backend.fence(deadline)
+
+
+def fence_async(backend: Backend, deadline: float | None, operation: bytes) -> Awaitable[View | None]:
+    """See `Backend.fence`."""
+    if API not in modules or not must_ask(backend):
+        return backend.fence_async(deadline)
+    return awaited(operation.decode(), backend.fence_async, deadline)
+
+
+async def awaited(operation: str, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
+    with call(operation):
+        return await function(*arguments)
+
+
+def must_ask(backend: Backend) -> bool:
+    """Whether a fence would leave the process now. That of a backend without a replica does nothing."""
+    return type(backend).fence is not Backend.fence and backend.view(leased=True) is None
+
+
+def operation_of(request: bytes) -> str:
+    """A Redis command's name follows the language, protocol and database, the number of arguments, and its size."""
+    if request[0] != REDIS:
+        return "release" if locks.kind_of(request) else "commit"
+    size_at = 4
+    while request[size_at - 1] >= 0x80:  # a number has seven bits in each byte
+        size_at += 1
+    return request[size_at + 1 : size_at + 1 + request[size_at]].decode()

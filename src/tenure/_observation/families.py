@@ -1,0 +1,59 @@
+"""`Family`: a metric with its samples, before it is written as text or handed to `prometheus_client`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+__all__ = ["Family", "Sample", "labelled", "single", "text_of"]
+
+PREFIX = "tenure_"
+
+
+class Sample(NamedTuple):
+    """One number. Those of a histogram add a `suffix` to its name."""
+
+    labels: Mapping[str, str]
+    value: float
+    suffix: str = ""
+
+
+class Family(NamedTuple):
+    """`name` lacks the prefix. `kind` is "gauge", "counter" or "histogram"."""
+
+    name: str
+    kind: str
+    help: str
+    samples: Sequence[Sample]
+
+
+def single(name: str, kind: str, meaning: str, value: float) -> Family:
+    """A metric without labels."""
+    return Family(name, kind, meaning, [Sample({}, value)])
+
+
+def labelled(name: str, kind: str, meaning: str, label: str, values: Iterable[tuple[object, float | None]]) -> Family:
+    """A metric with one label. A value of None is left out."""
+    samples = [Sample({label: str(key)}, value) for key, value in values if value is not None]
+    return Family(name, kind, meaning, samples)
+
+
+def text_of(families: Iterable[Family]) -> str:
+    """Format metrics in Prometheus' text format."""
+    lines = []
+    for name, kind, meaning, samples in families:
+        lines += [f"# HELP {PREFIX}{name} {escaped(meaning)}", f"# TYPE {PREFIX}{name} {kind}"]
+        for labels, value, suffix in samples:
+            pairs = ",".join(f'{label}="{quoted(text)}"' for label, text in labels.items())
+            lines.append(f"{PREFIX}{name}{suffix}{pairs and f'{{{pairs}}}'} {value:.15g}")
+    return "\n".join(lines) + "\n"
+
+
+def escaped(text: str) -> str:
+    return text.replace("\\", r"\\").replace("\n", r"\n")
+
+
+def quoted(text: str) -> str:
+    return escaped(text.encode(errors="replace").decode()).replace('"', r"\"")

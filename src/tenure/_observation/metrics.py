@@ -1,0 +1,93 @@
+"""The metrics of a service: those of the whole group from a report, and those of this process.
+
+The names are part of the interface: they may be added to, never changed.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.activity import activity_of
+from tenure._observation.families import Family, Sample, labelled, single
+from tenure._observation.inspection import readable
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from tenure.store import Store
+
+__all__ = ["process_metrics", "service_metrics", "store_metrics", "up_metric"]
+
+GAUGES = {
+    "keys": ("keys", "keys in the store"),
+    "locks_held": ("locks_held", "locks and elected roles that are held"),
+    "oldest_lock_s": ("lock_oldest_seconds", "how long the oldest lock has been held; roles and jobs do not count"),
+    "limits_refusing": (
+        "limits_refusing",
+        "rate limits that have refused in the last minute; at most 30 for a process",
+    ),
+}
+# By the fields of a schedule in a report.
+JOBS = {
+    "is_failing": ("job_failing", "gauge", "1 if the last run that has ended has failed"),
+    "is_running": ("job_running", "gauge", "1 while a run is under way"),
+    "failures": ("job_failures_total", "counter", "runs that have failed, in any process"),
+    "duration_s": ("job_last_duration_seconds", "gauge", "how long the last run that has ended took"),
+    "last_success": ("job_last_success_timestamp_seconds", "gauge", "when a run last succeeded, in Unix time"),
+    "next_run": (
+        "job_next_run_timestamp_seconds",
+        "gauge",
+        "when the next run is due; in the past if none has begun it",
+    ),
+}
+
+
+def service_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    """What every member and every process reports alike."""
+    for field, (name, meaning) in GAUGES.items():
+        if field in report:
+            yield single(name, "gauge", meaning, report[field])
+    if counts := report.get("problem_counts"):
+        meaning = "problems that the group's running processes report; /status lists them"
+        yield labelled("problems", "gauge", meaning, "kind", counts.items())
+    # Two names can look the same once they are escaped, and Prometheus refuses a series that appears twice.
+    if jobs := {one["name"]: one | {"is_running": one["state"] == "running"} for one in report.get("schedules", ())}:
+        for field, family in JOBS.items():
+            yield labelled(*family, "schedule", ((name, one[field]) for name, one in jobs.items()))
+
+
+def up_metric(store: Store) -> Family:
+    """In place of that of a member."""
+    return single("up", "gauge", "1 while the store is open", not store._backend.is_closed())
+
+
+def store_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    """What a `StoreReport` has beside the service."""
+    meaning = "1 if a linearizable read from this process succeeded within a second"
+    yield single("reachable", "gauge", meaning, report["error"] is None)
+    for one in report["metrics"]:
+        yield single(one["name"], one["kind"], one["help"], one["value"])
+
+
+def process_metrics(store: Store) -> Iterator[Family]:
+    """What only this process knows. The workers of a server answer scrapes in turn, so each has series of its own."""
+    activity, process = activity_of(store._backend), {"pid": str(os.getpid())}
+    for name, meaning, total in (
+        ("limit_refusals_total", "requests that a rate limit has refused", activity.limit_refusals.total),
+        ("lock_attempts_total", "attempts to take a lock or a role that have ended", activity.lock_attempts.total),
+        ("lock_wait_seconds_total", "time that these attempts have taken", activity.lock_wait_us.total / 1e6),
+        ("lock_timeouts_total", "attempts that have raised LockHeld", activity.lock_timeouts.total),
+        ("locks_lost_total", "locks and roles that were lost while their block ran", activity.locks_lost.total),
+    ):
+        yield Family(name, "counter", meaning, [Sample(process, total)])
+    stale: dict[str, bool] = {}
+    invalid: dict[str, set[str]] = {}
+    for feed in () if store._background is None else store._background.feeds():
+        prefix = readable(feed.prefix)  # several models may share one
+        stale[prefix] = stale.get(prefix, False) or not feed.is_current()
+        invalid.setdefault(prefix, set()).update(feed.errors())
+    if stale:
+        yield labelled("settings_stale", "gauge", "1 while settings do not follow the group", "prefix", stale.items())
+        counts = ((prefix, len(names)) for prefix, names in invalid.items())
+        yield labelled("settings_invalid", "gauge", "fields whose stored value is rejected", "prefix", counts)

@@ -1,0 +1,220 @@
+"""The schedules, settings, limits, locks and problems of a service as JSON, from an `Inspection`.
+
+`summary_of` is for every reader: of all that is stored, it has only the names of schedules, which alerts need. The
+listings name keys and locks. Each answer has a bounded size.
+"""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+from typing import TYPE_CHECKING, Any
+
+from tenure._api import problems
+from tenure._api.locks.claims import ROLE
+from tenure._api.services import limit_refusals, settings_catalog
+from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record
+from tenure._api.services.timetables import every_of, timetable_of, zone_of
+from tenure._observation.inspection import names_with, readable
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from tenure._api.holders import Held
+    from tenure._observation.inspection import Inspection, Names
+
+__all__ = ["digest_of", "is_setting", "list_limits", "list_locks", "list_schedules", "list_settings", "summary_of"]
+
+PAGE_SIZE = 50
+MAX_SCHEDULES = MAX_SETTINGS = 500
+MAX_AGED_LOCKS = 1000  # that are searched for the oldest
+PROBLEMS_OF_A_KIND = 10
+SHOWN_CHARACTERS = 300
+EDITED_BYTES = 8192  # so that the request for a change fits into a body, also with escapes
+LATE_S = 300.0
+INVALID = problems.PREFIX + b"setting_invalid:"
+# A name that begins with a zero byte is tenure's own, except for those of roles. The first range has the empty name.
+USERS_LOCKS: tuple[Names, ...] = ((b"", b"\0"), names_with(ROLE), (b"\1", None))
+
+
+def summary_of(inspection: Inspection, *, shows_names: bool) -> dict[str, Any]:
+    """The fields of a report about the service. With `shows_names`, problems and failed runs have their details."""
+    locks = [held for _, held in inspection.locks(USERS_LOCKS[-1], MAX_AGED_LOCKS) if not held.name.startswith(RECORDS)]
+    return {
+        "locks_held": count_locks(inspection),
+        "oldest_lock_s": max((held.age_s for held in locks if held.pid is not None), default=0.0),
+        "limits_refusing": inspection.count_locks(names_with(limit_refusals.PREFIX)),
+        "schedules": [row for _, row in schedule_rows(inspection, shows_errors=shows_names)],
+        **problems_of(inspection, shows_names=shows_names),
+    }
+
+
+def process_of(held: Held | problems.Problem) -> dict[str, Any]:
+    return {"host": None if held.host is None else readable(held.host.encode()), "pid": held.pid}
+
+
+def shown(text: str) -> str:
+    return readable(text.encode(errors="backslashreplace"))
+
+
+# ------------------------------------------------------------------------------------------------------------ problems
+
+
+def problems_of(inspection: Inspection, *, shows_names: bool) -> dict[str, Any]:
+    ranges = {kind: names_with(b"%b%b:" % (problems.PREFIX, kind.encode())) for kind in problems.KINDS}
+    listed = []
+    for names in ranges.values():
+        for _, held in inspection.locks(names, PROBLEMS_OF_A_KIND):
+            if (one := problems.problem_of(held)) is not None:
+                named = {"subject": readable(one.subject), "message": shown(one.message)} if shows_names else {}
+                listed.append({"kind": one.kind, **process_of(one), "age_s": one.age_s, **named})
+    counts = {kind: inspection.count_locks(names) for kind, names in ranges.items()}
+    return {"problems": listed, "problem_counts": counts}
+
+
+# ----------------------------------------------------------------------------------------------------------- schedules
+
+
+def schedule_rows(inspection: Inspection, *, shows_errors: bool) -> list[tuple[bytes, dict[str, Any]]]:
+    """Each schedule after its name. A record that is damaged is left out: its processes report that as a problem."""
+    rows, records = [], inspection.items(names_with(RECORDS), MAX_SCHEDULES)
+    now_ms = inspection.date_ms() if records else 0
+    for key, value in records:
+        try:
+            record = Record.decode(key, value)
+        except InvalidArgument:
+            continue
+        name = key.removeprefix(RECORDS)
+        row = {"name": readable(name)} | schedule_row(record, now_ms)
+        if shows_errors:
+            row["error"] = None if record.error is None else shown(str(record.error)[:1000])
+        rows.append((name, row))
+    return rows
+
+
+def schedule_row(record: Record, now_ms: int) -> dict[str, Any]:
+    """Instants are Unix time in seconds. The next run is in the past while no process has started it."""
+    every, tz = (None if one is None else shown(str(one)[:SHOWN_CHARACTERS]) for one in (record.every, record.tz))
+    next_ms = next_due_ms(every, tz, max(record.due_ms, record.since_ms))
+    state = record.state if record.state in ("new", "running", "done") else "failed"
+    return {
+        "every": every,
+        "tz": tz,
+        "state": state,
+        "is_failing": record.is_failing,
+        "is_late": state != "running" and next_ms is not None and now_ms - next_ms > LATE_S * 1000,
+        "last_run": None if state == "new" else record.due_ms / 1000,
+        "next_run": None if next_ms is None else next_ms / 1000,
+        "last_success": record.succeeded_ms / 1000 or None,
+        "duration_s": None if record.duration_ms is None else record.duration_ms / 1000,
+        "failures": record.failures,
+    }
+
+
+@functools.lru_cache(2 * MAX_SCHEDULES)
+def next_due_ms(every: str | None, tz: str | None, after_ms: int) -> int | None:
+    """One look at a cron line can take milliseconds, and reports repeat."""
+    try:
+        return timetable_of(every_of(every), zone_of(tz or "UTC"))(after_ms)
+    except (
+        InvalidArgument,
+        OverflowError,
+        ValueError,
+    ):  # of an earlier release, or cronsim or the zone is missing here
+        return None
+
+
+def list_schedules(inspection: Inspection) -> list[dict[str, Any]]:
+    """The schedules with their errors, the process of a run that is under way, and whether one more is requested."""
+    rows = schedule_rows(inspection, shows_errors=True)
+    if not rows:
+        return []
+    runs = {held.name: process_of(held) for _, held in inspection.locks(names_with(RECORDS), MAX_SCHEDULES)}
+    requests = dict(inspection.items(names_with(REQUESTS), MAX_SCHEDULES))
+    return [
+        row | {"id": name.hex(), "process": runs.get(RECORDS + name), "is_requested": REQUESTS + name in requests}
+        for name, row in rows
+    ]
+
+
+# ------------------------------------------------------------------------------------------------------------ settings
+
+
+def list_settings(inspection: Inspection) -> list[dict[str, Any]]:
+    """The fields of the settings objects that processes use, and any other key that one of them rejects."""
+    fields = {
+        held.name.removeprefix(settings_catalog.PREFIX): settings_catalog.field_of(held)
+        for _, held in inspection.locks(names_with(settings_catalog.PREFIX), MAX_SETTINGS)
+    }
+    errors = {
+        held.name.removeprefix(INVALID): shown(held.remark)
+        for _, held in inspection.locks(names_with(INVALID), MAX_SETTINGS)
+    }
+    keys = sorted(fields.keys() | errors.keys())
+    return [
+        {"id": key.hex(), "name": readable(key), "error": errors.get(key)}
+        | field_json(fields.get(key) or settings_catalog.Field(""))
+        | value_json(value)
+        for key, value in zip(keys, inspection.values(keys), strict=True)
+    ]
+
+
+def field_json(field: settings_catalog.Field) -> dict[str, Any]:
+    default = None if field.default is None else shown(field.default)
+    return {"type": shown(field.type), "default": default, "choices": list(field.choices)}
+
+
+def value_json(value: bytes | None) -> dict[str, Any]:
+    """`value` is for showing. `text` is for editing, and None if the value is too long or no text."""
+    if value is None:
+        return {"value": None, "text": None, "digest": None}
+    try:
+        text = value.decode() if len(value) <= EDITED_BYTES else None
+    except UnicodeDecodeError:
+        text = None
+    start = readable(value[: 4 * SHOWN_CHARACTERS + 4])
+    cut = start if len(start) <= SHOWN_CHARACTERS else start[:SHOWN_CHARACTERS] + "…"
+    return {"value": cut, "text": text, "digest": digest_of(value)}
+
+
+def digest_of(value: bytes | None) -> str | None:
+    """What stands for a value in the request that changes it."""
+    return None if value is None else hashlib.sha256(value).hexdigest()
+
+
+def is_setting(inspection: Inspection, key: bytes) -> bool:
+    """Whether `list_settings` would have this key."""
+    names = (settings_catalog.PREFIX + key, INVALID + key)
+    return any(inspection.count_locks((name, name + b"\0")) for name in names)
+
+
+# ---------------------------------------------------------------------------------------------------- limits and locks
+
+
+def list_limits(inspection: Inspection) -> dict[str, Any]:
+    """The first limits that have refused a request in the last minute."""
+    names = names_with(limit_refusals.PREFIX)
+    found = filter(None, (limit_refusals.refusing_limit_of(held) for _, held in inspection.locks(names, PAGE_SIZE)))
+    limits = [one._asdict() | {"key": readable(one.key)} for one in found]
+    return {"limits": limits, "total": inspection.count_locks(names), "page_size": PAGE_SIZE}
+
+
+def count_locks(inspection: Inspection) -> int:
+    return sum(map(inspection.count_locks, USERS_LOCKS))
+
+
+def list_locks(inspection: Inspection) -> dict[str, Any]:
+    """The first roles and locks that are held, in the order of their names."""
+    found = [one for names in USERS_LOCKS for one in inspection.locks(names, PAGE_SIZE)]
+    locks = [
+        {
+            "name": readable(held.name.removeprefix(ROLE)),
+            "kind": "elected role" if held.name.startswith(ROLE) else "lock",
+            "holder": None if holder is None else f"{holder:016x}",
+            **process_of(held),
+            "age_s": None if held.pid is None else held.age_s,
+            "token": held.token,
+            "ttl_ms": round(held.left_s * 1000),
+        }
+        for holder, held in found[:PAGE_SIZE]
+    ]
+    return {"locks": locks, "total": count_locks(inspection), "page_size": PAGE_SIZE}

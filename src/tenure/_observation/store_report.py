@@ -1,0 +1,69 @@
+"""`StoreReport`: what any `Store` says about itself and its service, with or without a member in this process."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.commands import left_of
+from tenure._observation.inspection import inspect
+from tenure._observation.service import summary_of
+from tenure._process.clock import now_s
+from tenure._version import __version__
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+    from tenure.store import Store
+
+__all__ = ["StoreReport"]
+
+PROBE_S = 1.0
+INSPECTION_S = 1.5
+
+
+class StoreReport:
+    """It has the methods of `MemberReport` that the admin endpoint calls. Any thread."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+
+    @property
+    def backend(self) -> Backend:
+        """The store's way to its group."""
+        return self.store._backend
+
+    def status(self, *, shows_names: bool = False) -> dict[str, Any]:
+        """Return the report. If the store does not answer, `error` says why, and the rest is what a replica has."""
+        backend, error = self.backend, self._probe()
+        report: dict[str, Any] = {"version": __version__, "pid": os.getpid(), "error": error}
+        report["metrics"] = [one._asdict() for one in backend.metrics()]
+        with contextlib.suppress(TenureError):  # the store is closed, or has stopped answering since the probe
+            if error is None or backend.view() is not None:
+                inspection = inspect(backend, now_s() + INSPECTION_S)
+                report |= summary_of(inspection, shows_names=shows_names) | {"keys": inspection.count_keys((b"", None))}
+        return report
+
+    def _probe(self) -> str | None:
+        """It also brings a replica up to date."""
+        backend, deadline = self.backend, now_s() + PROBE_S
+        try:
+            backend.attach()
+            if backend.fence(deadline) is None:
+                backend.query([b"EXISTS", b"tenure:"], left_of(deadline))
+        except TenureError as error:
+            return str(error)
+        return None
+
+    def healthy(self) -> bool:
+        """Whether a linearizable read succeeds."""
+        return self._probe() is None
+
+    def notices(self) -> list[dict[str, Any]]:
+        """Only members have them."""
+        return []
+
+    def unreachable(self) -> dict[str, str]:
+        """Only members have peers."""
+        return {}

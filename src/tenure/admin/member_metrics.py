@@ -1,0 +1,191 @@
+"""The metrics in a member's report, apart from those of the service that uses it.
+
+The names are part of the interface: they may be added to, never changed.
+"""
+
+from __future__ import annotations
+
+from itertools import accumulate
+from typing import TYPE_CHECKING, Any
+
+from tenure._observation.families import Family, Sample, labelled, single
+from tenure.engine.protocol import State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+__all__ = ["member_metrics"]
+
+LOG = {
+    "term": "the current term",
+    "commit_index": "the last log index that is known to be committed",
+    "applied_index": "the last log index applied to the state machine",
+    "last_index": "the last index of the log",
+}
+REMAINING = {
+    "lease": "how long the lease remains valid; 0 without a lease",
+    "grant": "how long this follower's grant remains valid; 0 without one",
+}
+# What each counter counts, as Prometheus and the manual show it.
+GRANTS = {
+    "grants_given": "on the leader: the followers whose reports each write waits for, since they hold grants",
+    "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
+}
+COUNTERS = {
+    "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
+    "missed_ticks": "steps of the member's timers that were skipped because it was late",
+    "passes": "rounds of the member's main loop",
+    "late_passes": "rounds of the main loop that took longer than a tick",
+    "proposals": "commands that were proposed to the group",
+    "applied_entries": "log entries applied to the state machine",
+    "reads": "quorum reads",
+    "elections_won": "elections that this member won",
+    "hashes_compared": "comparisons of this member's state with the leader's",
+    "lease_renewals": "times that this member extended its lease",
+}
+HISTOGRAMS = {
+    "lease_read": "a check of the lease from Python; only test reads are timed, 16 for each report",
+    "quorum_read": "each confirmed quorum read, from when the member asks until it may answer",
+    "write": "on the leader, each log entry (a batch of writes), from its proposal until it is applied",
+    "log_write": "each write to this member's log file, with its wait in the queue and its sync",
+}
+DISK = {
+    "log_bytes": "size of the log files, including the space reserved in them",
+    "snapshot_bytes": "size of the snapshot files",
+    "free_bytes": "free space on the file system of the member's directory",
+    "size_bytes": "size of that file system",
+}
+STORE = {
+    "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
+    "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
+}
+FENCES = {
+    "hits": "reads that the lease covered",
+    "misses": "reads that asked a quorum because no lease was valid",
+    "quorum_reads": "reads that always ask a quorum",
+    "writes": "acknowledged writes",
+    "unknown": "writes with an unknown outcome",
+    "failed": "calls that were refused",
+    "stale": "reads that were older than an acknowledged write; never above 0",
+}
+REDIS = {
+    "accepted": "Redis clients accepted",
+    "refused": "Redis clients refused because there were too many",
+    "commands": "Redis commands received",
+    "writes": "Redis commands that were sent to the leader",
+    "forwarded": "Redis writes that a follower passed to the leader",
+    "lease_hits": "Redis reads that the lease covered",
+    "lease_misses": "Redis reads for which no lease was valid",
+    "read_index_reads": "Redis reads answered after a quorum confirmed them",
+    "ended_keys": "Redis reads that found an expired key and had it removed",
+    "marks": "an older name for tenure_redis_ended_keys_total",
+    "keys_found": "keys that Redis reads found",
+    "keys_absent": "keys that Redis reads did not find",
+    "expired_keys": "expired keys that this member removed as the leader",
+    "error_replies": "errors sent to Redis clients",
+    "input_bytes": "bytes received from Redis clients",
+    "output_bytes": "bytes sent to Redis clients",
+    "unknown_outcomes": "Redis writes with an unknown outcome",
+    "protocol_errors": "Redis clients closed because of a protocol error",
+    "overfull": "Redis clients closed because they did not read their replies",
+}
+
+
+def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    """A metric is left out if the report has nothing about it."""
+    for part in (state_metrics, resource_metrics, read_metrics, peer_metrics, counter_metrics, client_metrics):
+        yield from part(report)
+
+
+def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    state = report["state"]
+    yield single("up", "gauge", "1 while the member runs", state not in ("failed", "closed"))
+    meaning = "1 for the current state of the member, 0 for the others"
+    yield labelled("state", "gauge", meaning, "state", ((one, one == state) for one in State))
+    if "leader" in report:
+        yield single("has_leader", "gauge", "1 while the member knows a leader", bool(report["leader"]))
+    yield from (single(name, "gauge", meaning, report[name]) for name, meaning in LOG.items() if name in report)
+    if "notices" in report:
+        notices = sorted({(one["code"], str(id)) for one in report["notices"] for id in one["members"]})
+        samples = [Sample({"code": code, "member": id}, 1) for code, id in notices]
+        yield Family("notice", "gauge", "1 for each problem that a member has; /status explains it", samples)
+
+
+def resource_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    for name, value in report.get("memory", {}).items():
+        meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
+        yield single(f"memory_{name}", "gauge", meaning, value)
+    for name, value in report.get("store", {}).items():
+        yield single(f"store_{name}", "gauge", STORE[name], value)
+    for name, value in report.get("disk", {}).items():
+        yield single(f"disk_{name}", "gauge", DISK[name], value)
+    if expiries := report.get("certificates"):
+        meaning = "when the certificate expires, in Unix time"
+        yield labelled("certificate_expiry_timestamp_seconds", "gauge", meaning, "file", expiries.items())
+
+
+def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    for name, histogram in report.get("histograms", {}).items():
+        yield Family(f"{name}_duration_seconds", "histogram", HISTOGRAMS[name], list(histogram_samples(histogram)))
+    for name, meaning in REMAINING.items():
+        if f"{name}_remaining_ns" in report:
+            yield single(f"{name}_remaining_seconds", "gauge", meaning, report[f"{name}_remaining_ns"] / 1e9)
+    counters = report.get("counters", {})
+    yield from (single(name, "gauge", meaning, counters[name]) for name, meaning in GRANTS.items() if name in counters)
+
+
+def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
+    """A histogram as Prometheus wants it: cumulative buckets, the sum and the count."""
+    bounds = [*(f"{bound / 1e9:g}" for bound in histogram["bounds_ns"]), "+Inf"]
+    for bound, count in zip(bounds, accumulate(histogram["counts"]), strict=True):
+        yield Sample({"le": bound}, count, "_bucket")
+    yield Sample({}, histogram["sum_ns"] / 1e9, "_sum")
+    yield Sample({}, sum(histogram["counts"]), "_count")
+
+
+def peer_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    if peers := [({"peer": str(one["id"]), "address": one["address"]}, one) for one in report.get("peers", ())]:
+        reached = [Sample(labels, one["connected"]) for labels, one in peers]
+        yield Family("peer_connected", "gauge", "1 while this member is connected to the peer", reached)
+        since = [Sample(labels, one["for_s"]) for labels, one in peers]
+        yield Family("peer_state_seconds", "gauge", "how long the peer has been connected or disconnected", since)
+        troubles = [Sample(labels | {"trouble": one["trouble"]}, 1) for labels, one in peers if one["trouble"]]
+        yield Family("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", troubles)
+
+
+def counter_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    counters = sorted(report.get("counters", {}).items())
+    if lapses := [(name.removeprefix("lapses_"), count) for name, count in counters if name.startswith("lapses_")]:
+        meaning = "leases that ended: at their deadline, or withdrawn by the leader"
+        yield labelled("lease_lapses_total", "counter", meaning, "cause", lapses)
+    yield from (single(f"{name}_total", "counter", COUNTERS[name], n) for name, n in counters if name in COUNTERS)
+    for name, value in sorted(report.get("fences", {}).items()):
+        yield single(f"fence_{name}_total", "counter", f"test load of --exercise: {FENCES.get(name, name)}", value)
+
+
+def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    for name, value in sorted(report.get("redis", {}).items()):
+        if name == "clients":
+            yield single("redis_clients", "gauge", "Redis clients connected now", value)
+        else:
+            yield single(f"redis_{name}_total", "counter", REDIS.get(name, name.replace("_", " ")), value)
+    for name, value in report.get("dynamodb", {}).items():
+        meaning = "records kept in DynamoDB streams" if name == "stream_records" else "memory that these records take"
+        yield single(f"dynamodb_{name}", "gauge", meaning, value)
+    if threads := list(enumerate(report.get("redis_threads", ()), 1)):
+        for name, kind, meaning, field, unit in (
+            ("clients", "gauge", "Redis clients connected now, by the thread that serves them", "clients", 1),
+            ("commands_total", "counter", "Redis commands, by the thread that served them", "commands", 1),
+            ("busy_seconds_total", "counter", "time that a thread for Redis clients was busy", "busy_ns", 1e9),
+        ):
+            values = ((number, one[field] / unit) for number, one in threads)
+            yield labelled(f"redis_thread_{name}", kind, meaning, "thread", values)
+    quantiles = [
+        Sample({"call": call, "quantile": share}, found[field] / 1e9)
+        for call, found in sorted(report.get("latencies", {}).items())
+        for share, field in (("0.5", "p50_ns"), ("0.99", "p99_ns"))
+        if field in found
+    ]
+    if quantiles:
+        meaning = "latency of the most recent calls of the test load of --exercise"
+        yield Family("latency_seconds", "gauge", meaning, quantiles)

@@ -1,0 +1,52 @@
+// Shows either the stored data, or the form that asks for the token.
+
+import { byId, show } from "./elements.js";
+import { clearKeys, showKeysOnce } from "./keys.js";
+import { clearService, loadService } from "./service.js";
+import { forgetToken, keepToken, session, token } from "./session.js";
+
+let refused = false;
+
+function lock(reason = "Enter the admin token to see schedules, settings, limits, locks and keys, and to change them.", askForToken = true) {
+  forgetToken();
+  refused = true;
+  clearService();
+  clearKeys();
+  show("gate-reason", reason);
+  byId("sign-in").hidden = !askForToken;
+  byId("gate").hidden = false;
+  for (const id of ["service", "keys", "sign-out"]) byId(id).hidden = true;
+}
+
+async function load() {
+  const service = await loadService();
+  if (refused) return;
+  byId("gate").hidden = true;
+  byId("service").hidden = false;
+  byId("sign-out").hidden = !token();
+  if (!service) return;
+  byId("keys").hidden = !service.has_keys;
+  if (service.has_keys) await showKeysOnce();
+}
+
+export async function refreshContents(group) {
+  if (refused) return;
+  if (group.needs_token && !token()) return lock();
+  await load();
+}
+
+session.addEventListener("refused", ({ detail }) => lock(detail.reason, detail.askForToken));
+byId("sign-in").onsubmit = async (event) => {
+  event.preventDefault();
+  const text = byId("token").value.trim();
+  byId("token").value = "";
+  if (!/^[!-~]+$/.test(text)) return lock("An admin token consists of ASCII characters, without spaces.");
+  keepToken(text);
+  refused = false;
+  await load();
+  if (!refused) byId("service").focus({ preventScroll: true });
+};
+byId("sign-out").onclick = () => {
+  lock();
+  byId("token").focus();
+};

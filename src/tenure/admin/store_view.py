@@ -1,0 +1,32 @@
+"""What the admin endpoint shows of a store that has no member in this process."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure._observation.families import text_of
+from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
+from tenure.admin.sentences import headline_of, job_lines, problem_lines
+
+if TYPE_CHECKING:
+    from tenure._observation.store_report import StoreReport
+
+__all__: list[str] = []
+
+
+def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
+    """The counterpart of `GroupView.current`. It has the backend's overview in place of the members."""
+    status, overview = report.status(shows_names=shows_names), report.backend.overview()
+    return {
+        "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},
+        "headline": headline_of(status),
+        "problems": [*job_lines([status]), *problem_lines([status])],
+    }
+
+
+def store_metrics_text(report: StoreReport) -> str:
+    """The answer to /metrics."""
+    status = report.status()
+    return text_of(
+        [up_metric(report.store), *store_metrics(status), *service_metrics(status), *process_metrics(report.store)]
+    )

@@ -1,0 +1,85 @@
+"""The metrics of a store in the application's own registry of `prometheus_client`, so that it needs no second port."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from tenure._observation.families import PREFIX
+from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
+from tenure._observation.store_report import PROBE_S, StoreReport
+from tenure.errors import TenureError
+
+try:
+    from prometheus_client.metrics_core import Metric
+    from prometheus_client.registry import Collector as BaseCollector
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(
+        "the collector needs the extra `prometheus`: pip install prometheus_client", name=error.name
+    ) from error
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tenure._observation.families import Family
+    from tenure.admin.report import MemberReport
+    from tenure.store import Store
+
+__all__ = ["Collector"]
+
+
+class Collector(BaseCollector):
+    """Reports any `Store`: `prometheus_client.REGISTRY.register(Collector(store))`.
+
+    It has the metrics of the service's schedules, limits, settings and locks, and those of the store's member if that
+    runs on this machine. Making and registering it touches no socket. During an outage, a scrape takes a second more.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._member: MemberReport | None = None
+
+    def describe(self) -> Iterable[Metric]:
+        """Name one metric, so that a registry does not scrape at once, and refuses a second collector."""
+        return [Metric(f"{PREFIX}up", "", "gauge")]
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the present metrics. An outage and a closed store raise no error."""
+        return [metric_of(family) for family in self._families()]
+
+    def _families(self) -> Iterator[Family]:
+        report = StoreReport(self._store).status()
+        if (member := self._member_status()) is not None:
+            from tenure.admin.member_metrics import member_metrics
+
+            yield from member_metrics(member)
+        else:
+            yield up_metric(self._store)
+        yield from service_metrics(report)
+        yield from store_metrics(report)
+        yield from process_metrics(self._store)
+
+    def _member_status(self) -> dict[str, Any] | None:
+        """Only a store with a member has the compiled code that the admin package needs."""
+        if (ask_holder := getattr(self._store._backend, "ask_holder", None)) is not None:
+            with contextlib.suppress(TenureError):  # the member is moving, or its holder runs an earlier release
+                return dict(ask_holder("report", timeout=PROBE_S / 2))
+            return None
+        if (coordinator := getattr(self._store, "coordinator", None)) is None:
+            return None
+        from tenure.admin.embedded import report_of
+
+        if self._member is None or self._member.coordinator is not coordinator:  # a failed member is opened again
+            self._member = report_of(self._store.engine, coordinator)
+        return self._member.status()
+
+
+def metric_of(family: Family) -> Metric:
+    name = PREFIX + family.name
+    metric = Metric(name.removesuffix("_total") if family.kind == "counter" else name, family.help, family.kind)
+    for labels, value, suffix in family.samples:
+        texts = {
+            label: text.encode(errors="replace").decode() for label, text in labels.items()
+        }  # a path may be no text
+        metric.add_sample(name + suffix, texts, float(value))
+    return metric

@@ -1,0 +1,285 @@
+"""The service's part of the page and of /metrics, through a member's endpoint and through that of any other store."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import os
+import socket
+import threading
+import time
+import urllib.request
+from datetime import timedelta
+from typing import Literal
+
+import pytest
+from click.testing import CliRunner
+from tests.integration.cli.processes import wait_until
+
+import tenure
+import tenure.admin
+from tenure._api.backend import Metric, Overview
+from tenure._api.services import limit_refusals, schedule_runner, schedules, settings_catalog
+from tenure._api.services.run_now import run_here
+from tenure._api.services.schedule_records import Record
+from tenure._api.services.settings_fields import fields_of
+from tenure.cli.app import app
+from tenure.errors import InvalidArgument
+
+from .endpoints import BEARER, TOKEN, ask
+
+RARELY = timedelta(days=20_000)
+NEXT_RUN = 2 * RARELY.total_seconds()
+
+
+class Theme(enum.Enum):
+    LIGHT = "light"
+    DARK = "dark"
+
+
+@dataclasses.dataclass
+class Shop:
+    beta: bool = False
+    size: int = 20
+    theme: Theme = Theme.LIGHT
+    tags: list[str] = dataclasses.field(default_factory=lambda: ["new"])
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch):
+    monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
+    monkeypatch.setattr(schedules, "REQUESTS_S", 0.05)
+    monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
+
+
+@pytest.fixture
+def member(tmp_path):
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store:
+        yield store
+
+
+@pytest.fixture
+def service(member):
+    """The store of the service, which is not the one that serves the page."""
+    with tenure.connect(member.engine.redis_address) as store:
+        yield store
+
+
+@pytest.fixture(params=["member", "connect"])
+def endpoint(request, member):
+    with (
+        tenure.connect(member.engine.redis_address) as connected,
+        tenure.admin.serve(member if request.param == "member" else connected, token=TOKEN) as serving,
+    ):
+        yield serving
+
+
+def listed(endpoint, part):
+    return ask(endpoint, "/page/service", {}, BEARER)[1][part]
+
+
+def settings_of(endpoint):
+    return {one["name"]: one for one in listed(endpoint, "settings")}
+
+
+def headline(endpoint, headers=BEARER):
+    return ask(endpoint, "/page/group", headers=headers)[1]["headline"]
+
+
+def metrics_text(endpoint):
+    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=30) as response:
+        return response.read().decode()
+
+
+def metrics(endpoint):
+    lines = (line.rsplit(" ", 1) for line in metrics_text(endpoint).splitlines() if not line.startswith("#"))
+    return {name: float(value) for name, value in lines}
+
+
+def test_a_failed_job_is_the_headline_until_a_run_that_the_page_asks_for_succeeds(service, endpoint):
+    may_end = threading.Event()
+
+    @service.every(RARELY, name="invoices")
+    def invoices():
+        if "mended" not in service:
+            raise ValueError("private\n")
+        assert may_end.wait(30)
+
+    assert headline(endpoint) is None
+    with pytest.raises(ValueError):
+        run_here(invoices)
+    (row,) = listed(endpoint, "schedules")
+    assert (row["state"], row["error"], row["next_run"]) == ("failed", r"ValueError: private\n", NEXT_RUN)
+    assert row["last_run"] == pytest.approx(time.time(), abs=60)
+    assert headline(endpoint, None) == "The job invoices has failed"
+    for path in ("/status", "/page/group"):
+        assert "private" in json.dumps(ask(endpoint, path, headers=BEARER))
+        assert "private" not in json.dumps(ask(endpoint, path))
+    found = metrics(endpoint)
+    assert found['tenure_job_failing{schedule="invoices"}'] == 1
+    assert found['tenure_job_next_run_timestamp_seconds{schedule="invoices"}'] == NEXT_RUN
+    assert 'tenure_job_last_success_timestamp_seconds{schedule="invoices"}' not in found
+
+    service["mended"] = b""
+    assert ask(endpoint, "/page/run", {"id": b"unknown".hex()}, BEARER)[0] == 404
+    assert ask(endpoint, "/page/run", {"id": row["id"]}, BEARER)[0] == 200
+    row = wait_until(lambda: (row := listed(endpoint, "schedules")[0])["state"] == "running" and row, "the run")
+    assert row["process"] == {"host": socket.gethostname(), "pid": os.getpid()}
+    assert headline(endpoint) == "The job invoices has failed"
+    assert metrics(endpoint)['tenure_job_running{schedule="invoices"}'] == 1
+    time.sleep(0.05)
+    may_end.set()
+    wait_until(lambda: headline(endpoint) is None, "the success")
+    found = metrics(endpoint)
+    assert found['tenure_job_failures_total{schedule="invoices"}'] == 1
+    assert found['tenure_job_last_success_timestamp_seconds{schedule="invoices"}'] == pytest.approx(time.time(), abs=60)
+    assert 0.05 <= found['tenure_job_last_duration_seconds{schedule="invoices"}'] < 60
+
+
+def test_the_status_names_failed_and_late_jobs_and_survives_odd_records(member):
+    member["tenure:schedule:late"] = Record(1, "done", 1, 1, None, "03:00", "UTC").encode()
+    member["tenure:schedule:old"] = b'{"due_ms": 1, "state": "failed", "attempt": 1, "token": 1, "error": "\\u001b[2J"}'
+    member[b'tenure:schedule:"odd\\\xff'] = Record(1, [], 1, 1, {"a": 1}, ["x"], 7).encode()
+    member["tenure:schedule:damaged"] = b"{"
+    with tenure.admin.serve(member) as endpoint:
+        output = CliRunner().invoke(app, ["status", f"127.0.0.1:{endpoint.port}"], catch_exceptions=False).output
+        assert "\njob old: its last run has failed: \\x1b[2J\n" in output
+        assert "\njob late: no process has started its next run" in output
+        assert metrics(endpoint)[r'tenure_job_running{schedule="\"odd\\\\xff"}'] == 0
+        assert ask(endpoint, "/page/run", {"id": b"late".hex()})[0] == 403
+
+
+def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(service, endpoint):
+    shop = service.settings("shop/", Shop)
+    service.set("shop/beta", b"ture", ex=1000)
+    rows = wait_until(lambda: len(rows := settings_of(endpoint)) == 4 and rows["shop/beta"]["error"] and rows, "all")
+    assert [(name, one["type"], one["default"], one["choices"], one["value"]) for name, one in rows.items()] == [
+        ("shop/beta", "bool", "false", ["true", "false"], "ture"),
+        ("shop/size", "int", "20", [], None),
+        ("shop/tags", "list[str]", '["new"]', [], None),
+        ("shop/theme", "Theme", '"light"', ['"light"', '"dark"'], None),
+    ]
+    assert rows["shop/beta"]["error"].endswith("expected true or false, not str")
+    assert (headline(endpoint), headline(endpoint, None)) == (
+        "The setting shop/beta is invalid",
+        "A setting is invalid",
+    )
+    assert len(service) == 1
+
+    def edit(row, value):
+        return ask(endpoint, "/page/setting", {"id": row["id"], "digest": row["digest"], "value": value}, BEARER)[0]
+
+    assert (edit(rows["shop/beta"], "true"), edit(rows["shop/size"], "50")) == (200, 200)
+    wait_until(lambda: (shop.beta, shop.size, headline(endpoint)) == (True, 50, None), "the service follows")
+    assert service.ttl("shop/beta") < 1010
+    assert [edit(rows[name], value) for name in ("shop/beta", "shop/size") for value in ("1", None)] == [409] * 4
+    assert edit(settings_of(endpoint)["shop/size"], None) == 200
+    assert service.get_many(["shop/beta", "shop/size"]) == [b"true", None]
+    assert edit({"id": b"other".hex(), "digest": None}, "1") == 404
+    for wrong in ({"id": rows["shop/size"]["id"]}, {"id": rows["shop/size"]["id"], "value": 1}, {"id": 1, "value": ""}):
+        assert ask(endpoint, "/page/setting", wrong, BEARER)[0] == 400
+
+
+def test_only_the_first_process_writes_a_field_and_a_new_default_replaces_it(member, service, monkeypatch):
+    def model(default):
+        return dataclasses.make_dataclass("Model", [("size", int, default)])
+
+    def declare(default):
+        count = len(reviews)
+        with tenure.connect(member.engine.redis_address) as store:
+            store.settings("a/", model(default))
+            wait_until(lambda: len(reviews) > count, "its review")
+        return member.snapshot().version, settings_of(endpoint)["a/size"]["default"]
+
+    async def noted(*arguments):
+        reviews.append(await review(*arguments))
+
+    reviews, review = [], settings_catalog.review
+    monkeypatch.setattr(settings_catalog, "review", noted)
+    with tenure.admin.serve(member, token=TOKEN) as endpoint:
+        first, second, third = declare(1), declare(1), declare(2)
+    assert first == second == (first[0], "1")
+    assert third[1] == "2"
+
+
+def test_a_pydantic_model_is_described_without_its_secrets():
+    pydantic = pytest.importorskip("pydantic")
+    model = pydantic.create_model(
+        "Model",
+        key=(pydantic.SecretStr, pydantic.SecretStr("private")),
+        size=(int | None, pydantic.Field(alias="page-size")),
+        mode=(Literal["a", 1], "a"),
+        long=(str, "é" * 5000),
+    )
+    fields = fields_of(model)
+    assert fields["key"] == ("SecretStr", '"**********"', ())
+    assert fields["page-size"] == ("int | None", None, ())
+    assert fields["mode"] == ("choice", '"a"', ('"a"', "1"))
+    assert json.loads(fields["long"].encode())["default"].startswith('"éé')
+
+
+def test_limits_that_refuse_and_holders_of_locks_are_listed(service, endpoint):
+    assert [bool(service.limit("login:ada", 1, per=60)) for _ in range(3)] == [True, False, False]
+    assert [bool(service.limit("export", 1, per=3600, exact=True)) for _ in range(2)] == [True, False]
+    assert service.limit("search", 1, per=60)
+    limits = wait_until(lambda: (found := listed(endpoint, "limits"))["total"] == 2 and found["limits"], "both")
+    assert {(one["key"], one["limit"], one["per_s"]) for one in limits} == {("login:ada", 1, 60), ("export", 1, 3600)}
+    with service.elected("boss"):
+        assert metrics(endpoint)["tenure_lock_oldest_seconds"] == 0
+        with service.lock("nightly") as lock:
+            time.sleep(0.05)
+            one, found = listed(endpoint, "locks")["locks"][1], metrics(endpoint)
+    assert (one["name"], one["host"], one["pid"], one["token"]) == (
+        "nightly",
+        socket.gethostname(),
+        os.getpid(),
+        lock.token,
+    )
+    assert (found["tenure_limits_refusing"], found["tenure_locks_held"]) == (2, 2)
+    assert 0.04 < found["tenure_lock_oldest_seconds"] < 60
+
+
+def test_a_flood_of_refused_keys_costs_few_writes(member):
+    with tenure.admin.serve(member, token=TOKEN) as endpoint:
+        assert not any(member.limit(f"client:{number}", 0, per=60) for number in range(1000))
+        wait_until(lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_POSTED, "the notices")
+        assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_POSTED
+
+
+def test_a_store_without_a_member_shows_its_backends_facts_and_metrics_and_an_outage(member, service, monkeypatch):
+    address = member.engine.redis_address
+    with tenure.admin.serve(service) as endpoint:
+        assert ask(endpoint, "/page/group")[1]["store"]["facts"] == [["Members", address], ["Asks", address]]
+        assert ask(endpoint, "/page/service", {})[1]["has_keys"] is False
+        assert (ask(endpoint, "/health")[0], ask(endpoint, "/page/keys", {})[0]) == (200, 501)
+        assert ask(endpoint, "/v1/members")[0] == 404
+        assert ask(endpoint, "/page/service", {}, {"Host": "rebound.test"})[0] == 403
+        assert ask(endpoint, "/page/setting", {})[0] == 403
+        monkeypatch.setattr(service._backend, "overview", lambda: Overview("Behind", [("Rows", "7")], True))
+        monkeypatch.setattr(service._backend, "metrics", lambda: [Metric("rows_total", "counter", "rows", 7)])
+        assert "# TYPE tenure_rows_total counter\ntenure_rows_total 7\n" in metrics_text(endpoint)
+        assert metrics(endpoint)["tenure_reachable"] == 1
+
+        monkeypatch.setattr("tenure._observation.store_report.PROBE_S", 0.1)
+        member.close()
+        store = ask(endpoint, "/page/group")[1]["store"]
+        assert (store["headline"], store["facts"], store["needs_attention"]) == ("Behind", [["Rows", "7"]], True)
+        assert "no member could be reached" in store["error"]
+        assert (ask(endpoint, "/health")[0], metrics(endpoint)["tenure_reachable"]) == (503, 0)
+
+
+def test_the_endpoint_of_any_store_has_the_guards_of_a_members(service):
+    for arguments, named in (({"address": "0.0.0.0:0"}, "admin_token"), ({"token": "short"}, "admin_token")):
+        with pytest.raises(InvalidArgument, match=named):
+            tenure.admin.serve(service, **arguments)
+
+
+def test_a_store_with_a_replica_but_no_engine_of_its_own_lists_keys(tmp_path):
+    with tenure.open(tmp_path, shared=True) as store, tenure.admin.serve(store, token=TOKEN) as endpoint:
+        store["flag"] = b"true"
+        assert listed(endpoint, "has_keys")
+        flag = ask(endpoint, "/page/keys", {}, BEARER)[1]["keys"][0]["flag"]
+        assert ask(endpoint, "/page/flag", {"key": flag["key"], "expected": flag["value"]}, BEARER)[0] == 200
+        assert store["flag"] == b"false"
+        assert str(store.holder_pid) in ask(endpoint, "/page/group")[1]["store"]["facts"][0][1]

@@ -1,0 +1,122 @@
+"""Spans of OpenTelemetry: for what leaves the process, for lock waits and for runs."""
+
+import asyncio
+import dataclasses
+from datetime import timedelta
+
+import pytest
+from tests.integration.cli.processes import wait_until
+
+import tenure
+from tenure._api import spans
+from tenure._api.services import schedule_runner
+from tenure.errors import InvalidArgument, LockHeld
+
+sdk = pytest.importorskip("opentelemetry.sdk.trace")
+from opentelemetry import trace  # noqa: E402
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor  # noqa: E402
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter  # noqa: E402
+
+
+class Recorder(InMemorySpanExporter):
+    def take(self):
+        found = self.get_finished_spans()
+        self.clear()
+        return found
+
+    def names(self):
+        return [one.name.removeprefix("tenure ") for one in self.take()]
+
+
+@pytest.fixture
+def recorder(monkeypatch):
+    """`set_tracer_provider` works once in a process, and would trace all later tests."""
+    provider, exporter = sdk.TracerProvider(shutdown_on_exit=False), Recorder()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)
+    return exporter
+
+
+def test_a_write_is_a_child_of_the_callers_span_and_names_no_key(store, recorder):
+    async def write():
+        with trace.get_tracer("test").start_as_current_span("request"):
+            store["private"] = b"private"
+            await store.aio.set_many({b"%d" % number: b"" for number in range(200)})
+            with pytest.raises(InvalidArgument):
+                store.increment("private")
+
+    asyncio.run(write())
+    *calls, request = recorder.take()
+    assert [one.name for one in calls] == ["tenure SET", "tenure MSET", "tenure INCRBY"]
+    assert {(one.parent.span_id, one.kind) for one in calls} == {(request.context.span_id, trace.SpanKind.CLIENT)}
+    assert dict(calls[0].attributes) == {"db.system.name": "tenure", "db.operation.name": "SET"}
+    assert not any("private" in one.to_json() for one in calls)
+
+
+def test_reads_from_memory_and_the_background_have_none(tmp_path, recorder):
+    with tenure.open(tmp_path) as store:
+        store.engine.wait_for_leader()
+        store["a/size"] = b"2"
+        wait_until(store.coordinator.try_local_read, "the lease")
+        recorder.clear()
+        settings = store.settings("a/", dataclasses.make_dataclass("Model", [("size", int, 1)]))
+        assert (store["a/size"], settings.size, store.get_many(["b"]), len(list(store.items()))) == (b"2", 2, [None], 1)
+        assert asyncio.run(store.aio.get("a/size", max_age=60)) == b"2"
+        assert all(store.limit("a", 1000, per=60, exact=False) for _ in range(5))
+    assert recorder.names() == []
+
+
+def test_a_read_that_asks_another_process_has_one(cluster, connect, recorder):
+    for store in (cluster.followers[0], connect()):
+        store.get("a")
+        asyncio.run(store.aio.get_many(["a"]))
+        asyncio.run(store.aio.get("a"))
+        store.run(lambda transaction: transaction.set("a", b""))
+        store.limit("a", 1, per=0.001)
+        names = recorder.names()
+        assert names[:3] + names[-2:] == ["GET", "MGET", "GET", "commit", "limit"]
+        assert names[3:-2] in (["snapshot"], ["TENURE.READ"])
+
+
+def test_a_wait_for_a_lock_is_one_span(connect, recorder):
+    async def wait():
+        async with connect().aio.lock("report", timeout=0.1):
+            pass
+
+    with connect().lock("report"), pytest.raises(LockHeld):
+        asyncio.run(wait())
+    taken, refused, released = recorder.take()
+    assert [one.name for one in (taken, refused, released)] == ["tenure lock", "tenure lock", "tenure release"]
+    assert (taken.status.is_ok, refused.status.is_ok) == (True, False)
+    assert (refused.attributes["tenure.lock.name"], refused.attributes["error.type"]) == ("report", "LockHeld")
+    assert refused.end_time - refused.start_time >= 0.09e9
+
+
+def test_a_run_is_a_trace_of_its_own_also_on_the_applications_loop(connect, recorder, monkeypatch):
+    monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
+
+    async def serve(store):
+        async with store:
+            has_run = asyncio.Event()
+
+            @store.aio.every(timedelta(seconds=0.1), name="cleanup")
+            async def job():
+                job.stop()
+                await store.aio.delete("drafts")
+                has_run.set()
+                raise ValueError("no drafts")
+
+            await has_run.wait()
+
+    asyncio.run(serve(connect()))
+    call, run = recorder.take()
+    assert (call.name, call.parent.span_id) == ("tenure DEL", run.context.span_id)
+    assert (run.name, run.parent, run.attributes["tenure.schedule.attempt"]) == ("tenure run cleanup", None, 1)
+    assert run.status.description == "ValueError: no drafts"
+
+
+def test_there_are_none_without_a_provider_or_when_they_are_switched_off(request, monkeypatch):
+    assert spans.tracer() is None
+    monkeypatch.setenv("OTEL_PYTHON_DISABLED_INSTRUMENTATIONS", "redis, tenure")
+    request.getfixturevalue("recorder")
+    assert spans.tracer() is None
