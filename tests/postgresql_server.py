@@ -30,7 +30,7 @@ SETTINGS = {
     "shared_buffers": "32MB",
     "wal_keep_size": "64MB",
 }
-ACCESS = "host all guarded 127.0.0.1/32 scram-sha-256\nhost all,replication all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n"
+ACCESS = "host all guarded 127.0.0.1/32 scram-sha-256\nhost all,replication all 127.0.0.1/32 trust\n"
 names = (f"s{os.getpid()}_{number}" for number in itertools.count())
 
 

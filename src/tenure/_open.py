@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.values import location_of
 from tenure._configuration.variables import client_password, variable
@@ -20,10 +20,10 @@ from tenure.store import Store
 if TYPE_CHECKING:
     import os
     import uuid
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from tenure._configuration.values import Value
-    from tenure.config import Config
+    from tenure.config import Config, Duration
     from tenure.engine._network.front_ends import FrontEndFactory
 
 __all__ = ["open", "open_member"]
@@ -43,6 +43,9 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     admin_token: str | None = None,
     config: Config | None = None,
     shared: bool = False,
+    name: str | None = None,
+    read_mostly: Iterable[str | bytes] | None = None,
+    failover_pause_s: Duration | None = None,
 ) -> Store:
     """Open a store: in a directory, as the member that a settings file describes, or at a URL.
 
@@ -70,11 +73,16 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         shared: whether other processes of this machine may open the directory, too. The first one holds the member,
             and the others attach to it. They take the arguments that they leave out from it. Changed arguments apply
             once no process with the old ones is left. See docs/workers.md. A URL of members needs no sharing, and
-            accepts it.
+            accepts it. Over PostgreSQL, the processes share one copy and one connection.
+        name: which of the stores in a PostgreSQL database; None: "default". Other kinds of stores ignore this argument
+            and the next two, so that one program runs with all. See docs/postgresql.md.
+        read_mostly: prefixes of keys whose plain reads come from memory. A write there may wait 1.1 s.
+        failover_pause_s: for how long no lock is granted after the database's primary has changed; None: 12 s.
 
     Raises:
         InvalidArgument: an argument has no valid value, or names another member than the shared one.
         CredentialsError: a file with a password or a certificate cannot be used.
+        Unauthorized: PostgreSQL refuses the password, or a permission is missing.
         DirectoryLocked: the directory is open already, in this or another process, and one of the two does not share.
         StorageError: the directory cannot be used, and nothing in it was changed.
         AddressUnavailable: the member cannot listen on an address.
@@ -95,7 +103,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     if isinstance(location, MembersUrl):
         return open_members_url(location, arguments)
     if isinstance(location, PostgresqlUrl):
-        return open_postgresql_url(location, arguments, shared=shared)
+        settings = {"name": name, "read_mostly": read_mostly, "failover_pause_s": failover_pause_s}
+        return open_postgresql_url(location, arguments, settings, shared=shared)
     require_compiled_core()
     from tenure._configuration.members import member_of
 
@@ -120,10 +129,18 @@ def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:
     )
 
 
-def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, *, shared: bool) -> Store:
-    """Open a store in PostgreSQL."""
+def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, settings: dict[str, Any], *, shared: bool) -> Store:
+    """Open a store in PostgreSQL. Of `config`, only the timeout of calls concerns an instance."""
     refuse_member_arguments(given, but=("config",))
-    raise refuse("url", "this build cannot keep a store in PostgreSQL")
+    require_compiled_core()
+    from tenure._postgresql.store import PostgresStore, terms_of
+
+    terms, timeout_s = terms_of(url, **settings), checked_config(given.config).call_timeout_s
+    if not (shared if url.shared is None else url.shared):
+        return PostgresStore(terms, timeout_s)
+    from tenure._shared.postgresql.store import SharedPostgresStore
+
+    return SharedPostgresStore(terms, timeout_s)
 
 
 def refuse_member_arguments(given: MemberArguments, *, but: tuple[str, ...]) -> None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from tenure.errors import InvalidArgument
 
-__all__ = ["SCHEME", "MembersUrl", "PostgresqlUrl", "parse_url", "without_password"]
+__all__ = ["SCHEME", "MembersUrl", "PostgresqlUrl", "names_postgresql", "parse_url", "without_password"]
 
 SCHEME = re.compile(r"([A-Za-z][\w+.:-]+):(?=/)")  # one slash is enough, since `Path` drops the second
 USES_TLS = {"tenure": False, "tenures": True, "redis": False, "rediss": True, "valkey": False, "valkeys": True}
@@ -90,6 +90,12 @@ def without_password(url: str) -> str:
     if "@" in rest.partition("?")[0] or not all(map(HOST.fullmatch, hosts.split(","))):
         return f"{scheme[0]}{slashes}***"
     return f"{scheme[0]}{slashes}{shown}" + SECRET_SETTING.sub(r"\1***", rest)
+
+
+def names_postgresql(text: str) -> bool:
+    """Whether text is meant as a URL of PostgreSQL. It may still be malformed."""
+    scheme = SCHEME.match(text.lstrip(" '\""))
+    return scheme is not None and POSTGRESQL.fullmatch(scheme[1].lower()) is not None
 
 
 def parse_url(url: str) -> MembersUrl | PostgresqlUrl:

@@ -73,7 +73,7 @@ class Backend(ABC):
     Attributes:
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
         may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
-        clock_may_stop: whether its processes run where a freeze can stop the lease clock. The wall clock then counts, too.
+        clock_may_stop: whether a freeze of its processes may stop the lease clock. The wall clock then counts, too.
         write_pause_s: between two writes that nobody waits for, where each one costs all processes something.
     """
 

@@ -1,4 +1,4 @@
-"""A store whose log is a table in PostgreSQL. docs/internals/design/0020-postgresql.md has the rules that comments cite.
+"""A store whose log is a table in PostgreSQL. Comments cite the rules of docs/internals/design/0020-postgresql.md.
 
     PostgresStore -> InstanceBackend -> Instance -> Tables -> Connection
                                            |-> Copy: the store in memory, and the `Ledger` beside it

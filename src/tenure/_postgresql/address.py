@@ -31,7 +31,7 @@ NOT_A_URL = (
 
 def schema_of(name: str) -> str:
     """Return the name of a store's schema. It needs no escaping inside quotes."""
-    if not isinstance(name, str) or not NAME.fullmatch(name):
+    if type(name) is not str or not NAME.fullmatch(name):
         raise refuse("name", f"{name!r} is not 1 to 56 letters, digits, underscores or hyphens")
     return f"tenure_{name}"
 
@@ -82,7 +82,8 @@ class Address:
         defaults: dict[str, Any] = {"connect_timeout": CONNECT_S, "fallback_application_name": "tenure"}
         if "," in self.parameters.get("host", "") and psycopg.pq.version() >= 140000:
             defaults["target_session_attrs"] = "primary"
-        return psycopg.connect(**(defaults | self.parameters))
+        defaults |= self.parameters
+        return psycopg.connect(**defaults)
 
 
 def parameters_of(url: str) -> dict[str, str]:

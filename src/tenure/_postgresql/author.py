@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from tenure._postgresql.drafts import Draft, answer_of
 from tenure._postgresql.leases import EVERY_KEY, LEASE_MS
-from tenure._postgresql.rows import Answer, Post, Prefix, Row, Verdict, chained
+from tenure._postgresql.rows import Answer, Post, Prefix, Row, State, Verdict, chained
 from tenure._postgresql.servers import next_epoch
 from tenure._postgresql.tables import Offer
 from tenure._process.clock import now_s
@@ -64,7 +64,7 @@ class Author:
             self._copy, server, self._time.clock_ms(), row.time_ms + pause_ms + self._time.grace_ms * bool(pause_ms)
         )
         if ledger.epoch.version or self._copy.has_gone_back:
-            row.prefixes[EVERY_KEY] = Prefix(Prefix.State.CLOSING, LEASE_MS)
+            row.prefixes[EVERY_KEY] = Prefix(State.CLOSING, LEASE_MS)
         if not ledger.kinds:
             row.kinds = KINDS
         return self._offer(ledger, row)
@@ -93,7 +93,7 @@ class Author:
         if self._is_crowded and any(call.due_at <= now for call in own):
             return Offer()
         ledger, row = self._begin()
-        posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if call.forsaken_at == math.inf}
+        posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if not call.is_forsaken}
         row.answers = {call.id: Answer(Verdict.TIMEOUT) for call in own if call.id not in posts}
         draft = self._draft(ledger, row, posts, tends=tends)
         is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
@@ -168,7 +168,5 @@ class Author:
             return None
         elif not has_row and call.is_fenced:
             self._calls.answer(call, draft.row.answers[call.id])
-        is_wanted = (
-            has_row and call.forsaken_at == math.inf and (call.has_lost or len(call.request) <= SMALL_POST_BYTES)
-        )
+        is_wanted = has_row and not call.is_forsaken and (call.has_lost or len(call.request) <= SMALL_POST_BYTES)
         return 0 if is_wanted and is_post_due else None

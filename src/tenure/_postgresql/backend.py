@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import math
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakSet
 
@@ -12,30 +10,30 @@ from tenure._api.backend import Backend
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
 from tenure._api.reads import as_a_read
-from tenure._postgresql.calls import MAX_REQUEST_BYTES, Call, too_large
+from tenure._postgresql import report
+from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
+from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
 from tenure._postgresql.instance import Instance
 from tenure._postgresql.refresher import Refresher
 from tenure._process import ending
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._process.waiting import Bell
 from tenure._store.copy_reads import CopyCell
+from tenure._store.driver import KINDS
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_seconds
-from tenure.errors import Closed, TenureError, Timeout
+from tenure.errors import Closed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from tenure._api.backend import Metric, Overview
     from tenure._postgresql.instance import Terms
     from tenure._store.reading import View
 
-__all__ = ["CLOSING_S", "GRACE_S", "WATCHED_AGE_S", "WRITE_PAUSE_S", "InstanceBackend", "await_first_copy", "end"]
+__all__ = ["WATCHED_AGE_S", "WRITE_PAUSE_S", "InstanceBackend"]
 
-GRACE_S = 0.15  # for the row that cancels a request; a call ends at most 0.2 s after its time limit
-OPENING_S = 3.0  # for which `open` waits without any progress
-CLOSING_S = 30.0  # for the writes and the snapshot that are under way
 WATCHED_AGE_S = 1.0
 WRITE_PAUSE_S = 1.0  # rule 25
 
@@ -107,46 +105,27 @@ class InstanceBackend(Backend):
 
     # ----------------------------------------------------------------------------------------------------------- calls
 
-    def _begin_call(self, request: bytes, timeout_s: float | None) -> tuple[Instance, float]:
+    def _instance_for(self, request: bytes) -> Instance:
         local = self._local()
         local.refresher.notice()
-        if timeout_s is not None:
-            check_seconds("timeout", timeout_s)
         if len(request) > MAX_REQUEST_BYTES:
             raise too_large(len(request))
+        return local.instance
+
+    def _limit_s(self, timeout_s: float | None) -> float:
+        if timeout_s is not None:
+            check_seconds("timeout", timeout_s)
         if (limit_s := self._timeout_s if timeout_s is None else timeout_s) <= 0:
-            raise Timeout("the deadline passed, and the call had no effect")
-        return local.instance, limit_s
+            raise late_error("", is_sent=False)
+        return limit_s
 
     def _ask(self, request: bytes, timeout_s: float | None, *, is_read: bool) -> bytes:
-        instance, limit_s = self._begin_call(request, timeout_s)
-        bell, helper = Bell(), background()
-        call = Call(request, bell.ring, is_read=is_read)
-        try:
-            helper.post(instance.add, call)
-            if not helper.wait_for(bell, call.is_over, limit_s) and not call.withdraw():
-                helper.post(instance.forsake, call)
-                helper.wait_for(bell, call.is_over, GRACE_S)
-            return result_of(call, instance)
-        finally:
-            if not call.is_over():
-                call.withdraw()
-                helper.post(instance.forsake, call)
+        return ask(self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read)
 
     async def _ask_async(self, request: bytes, timeout_s: float | None, *, is_read: bool, leases: int = 0) -> bytes:
-        instance, limit_s = self._begin_call(request, timeout_s)
-        bell, helper = Bell(), background()
-        call = Call(request, bell.ring, is_read=is_read, leases=leases)
-        try:
-            helper.post(instance.add, call)
-            if not await helper.wait_for_async(bell, call.is_over, limit_s) and not call.withdraw():
-                helper.post(instance.forsake, call)
-                await helper.wait_for_async(bell, call.is_over, GRACE_S)
-            return result_of(call, instance)
-        finally:
-            if not call.is_over():
-                call.withdraw()
-                helper.post(instance.forsake, call)
+        return await ask_async(
+            self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read, leases=leases
+        )
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
@@ -197,6 +176,24 @@ class InstanceBackend(Backend):
         local.refresher.notice()
         return local.view
 
+    def metrics(self) -> Sequence[Metric]:
+        """See `Backend`."""
+        return () if self._is_closed else report.metrics_of(self.instance)
+
+    def overview(self) -> Overview:
+        """See `Backend`."""
+        return report.overview_of(self._locals.get().instance)
+
+    def allow_all_kinds(self) -> tuple[int, int]:
+        """Rule 24. Returns the highest kind of effect that may be written, before and afterwards."""
+        instance, deadline, found = self.instance, now_s() + self._timeout_s, list[int]()
+        while not found or found[-1] < KINDS:
+            self.fence(deadline)
+            instance.author.raises_kinds = True
+            if (ledger := instance.copy.ledger) is not None:
+                found.append(ledger.kinds)
+        return found[0], found[-1]
+
     def count(self) -> int:
         """See `Backend`. It takes a fence, since nothing else keeps the copy recent."""
         return self.fence(None).count()
@@ -206,57 +203,12 @@ class InstanceBackend(Backend):
         return self.fence(None).state_hash
 
 
-def result_of(call: Call, instance: Instance) -> bytes:
-    """An outcome that arrives meanwhile makes the error no less true."""
-    error = call.late(instance.diagnosis()) if call.outcome is None else None
-    if isinstance(found := call.outcome, bytes):
-        return found
-    if found is not None and not (type(found) is Timeout and call.forsaken_at != math.inf):
-        raise found
-    raise error or call.late(instance.diagnosis())
-
-
-def await_first_copy(instance: Instance) -> None:
-    """Wait while the copy is loaded. An outage raises nothing, but a cause that only an operator can remove does."""
-    bell, helper = Bell(), background()
-    call = Call(b"", bell.ring, is_read=True)
-    progress, deadline = -1, now_s()
-    try:
-        helper.post(instance.add, call)
-        while not helper.wait_for(bell, call.is_over, 0.01) and instance.trouble is None:
-            if progress != (progress := instance.tables.statements):
-                deadline = now_s() + OPENING_S
-            elif now_s() > deadline:
-                break
-    finally:
-        helper.post(instance.forsake, call)
-    if isinstance(call.outcome, TenureError) and not isinstance(call.outcome, Timeout):
-        raise call.outcome
-    if (trouble := instance.trouble) is not None and trouble.error is not None and trouble.is_lasting:
-        raise trouble.error(f"{instance.terms.address}: {trouble}")
-
-
-def end(instance: Instance, limit_s: float) -> None:
-    """Let an instance finish for at most `limit_s` seconds, and close it."""
-    helper = background()
-    try:
-        with contextlib.suppress(Overdue, RuntimeError):
-            if limit_s > 0:
-                helper.run(instance.finish, limit_s)
-            helper.run(instance.close, 1.0)
-            return
-    except BaseException:
-        helper.start(instance.close)
-        raise
-    helper.start(instance.close)
-
-
 def finish_all() -> None:
     """A short-lived process may be the author that has to write a snapshot."""
     for instance in list(instances()):
         if instance.upkeep.is_busy:
             with contextlib.suppress(Overdue, RuntimeError):
-                background().run(partial(Instance.finish, instance), CLOSING_S)
+                background().run(instance.finish, CLOSING_S)
 
 
 instances = PerProcess(WeakSet[Instance]).get

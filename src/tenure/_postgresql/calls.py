@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tenure._postgresql.rows import Answer
     from tenure.errors import TenureError
 
-__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "new_id", "too_large"]
+__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "late_error", "new_id", "too_large"]
 
 MAX_VALUE_BYTES = 32 << 20  # as with members
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
@@ -38,6 +38,13 @@ def too_large(size: int) -> TooLarge:
     """The error for a request of this size."""
     message = f"the request has {size} bytes, but a write may have or make at most {MAX_VALUE_BYTES}"
     return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
+
+
+def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
+    """The error for a call whose time is up."""
+    if is_sent:
+        return OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
+    return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
 
 
 class Call:
@@ -95,6 +102,11 @@ class Call:
         """Whether only a row can answer it (rule 6)."""
         return self._fate.get(None) is SENT
 
+    @property
+    def is_forsaken(self) -> bool:
+        """Whether its caller waits at most for its cancellation."""
+        return self.forsaken_at != math.inf
+
     def end(self, outcome: bytes | TenureError) -> None:
         """Tell its caller."""
         self.outcome = outcome
@@ -102,9 +114,7 @@ class Call:
 
     def late(self, diagnosis: str) -> TenureError:
         """The error for a caller that waits no longer."""
-        if self.is_sent and not self.is_over():
-            return OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
-        return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
+        return late_error(diagnosis, is_sent=self.is_sent and not self.is_over())
 
     def error_for(self, verdict: int) -> TenureError:
         """The error for a verdict other than DONE."""
@@ -116,7 +126,7 @@ class Call:
             return InvalidArgument("the store does not understand the request")
         if verdict == Verdict.NO_MEMORY:
             return Refused("an instance had no memory for the request: give it more, or delete keys")
-        return Timeout(PAUSED if verdict == Verdict.PAUSED else "the deadline passed, and the call had no effect")
+        return Timeout(PAUSED) if verdict == Verdict.PAUSED else late_error("", is_sent=False)
 
 
 class Calls:
@@ -150,9 +160,8 @@ class Calls:
 
     def forsake(self, call: Call) -> None:
         """Its caller waits no longer. If it was sent, the next row cancels it."""
-        if call.is_sent:
-            call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
-        elif not call.is_over():
+        call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
+        if not call.is_sent and not call.is_over():
             self.end(call, call.late(""))
 
     def front(self) -> tuple[list[Call], float]:
@@ -161,7 +170,7 @@ class Calls:
         chosen: list[Call] = []
         size, waited_for = 0, set()
         for call in list(self.writes.values()):
-            if call.forsaken_at != math.inf:
+            if call.is_forsaken:
                 if not call.is_sent or now > call.forsaken_at + FORSAKEN_S:
                     self.end(call, call.late(""))
                     continue

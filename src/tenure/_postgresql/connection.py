@@ -14,7 +14,7 @@ import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
 from tenure._postgresql.troubles import UNREACHABLE, Trouble, of_statement, one_line
-from tenure._process.background import background
+from tenure._process.background import background, settle
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 
@@ -105,7 +105,7 @@ class Connection:
 
     async def _wait(self, silence_s: float) -> None:
         self._ready = ready = self._loop.create_future()
-        timer = self._loop.call_later(silence_s, lambda: ready.done() or ready.set_result(False))
+        timer = self._loop.call_later(silence_s, settle, ready, ready.set_result, False)
         try:
             if not await ready:
                 raise Trouble(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")

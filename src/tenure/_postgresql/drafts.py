@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._postgresql.requests import lock_request, read_before
-from tenure._postgresql.rows import Answer, Prefix, Verdict
+from tenure._postgresql.rows import Answer, Prefix, State, Verdict
 from tenure._store import driver as codes
 from tenure._store import locks, transaction
 
@@ -72,10 +72,10 @@ class Draft:
                 break
         self.row.effects = effects
         self.row.answers |= answers
-        self.row.prefixes |= dict.fromkeys(opened, Prefix(Prefix.State.OPEN))
+        self.row.prefixes |= dict.fromkeys(opened, Prefix(State.OPEN))
 
     def _evaluate_all(self, posts: Sequence[Post]) -> tuple[dict[int, Answer], set[bytes]]:
-        driver, answers, opened, size = self._copy.driver, {}, set[bytes](), 0
+        driver, answers, opened, size = self._copy.driver, dict[int, Answer](), set[bytes](), 0
         self.waiting.clear()
         self.heeded.clear()
         for ticket in range(1, len(posts) + 1):
@@ -98,9 +98,9 @@ class Draft:
     def _close(self, prefix: bytes) -> float:
         """Begin to close a prefix. Returns how long a write below it must wait (rule 15)."""
         record = self._ledger.prefixes[prefix]
-        if record.state is Prefix.State.CLOSING:
+        if record.state is State.CLOSING:
             return self._copy.leases.closes_in_s(prefix, record)
-        self.row.prefixes[prefix] = record._replace(state=Prefix.State.CLOSING)
+        self.row.prefixes[prefix] = record._replace(state=State.CLOSING)
         return math.inf
 
     def _evaluate(self, ticket: int, post: Post) -> Answer | None:

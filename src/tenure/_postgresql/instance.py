@@ -25,6 +25,7 @@ from tenure._postgresql.troubles import STANDBY, Trouble
 from tenure._postgresql.upkeep import Upkeep
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.forks import this_process
 from tenure.engine._runtime.machines import load_request_languages
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
 
@@ -60,12 +61,15 @@ class Instance:
 
     Attributes:
         trouble: the last one; None once a statement has succeeded after it.
+        confirmed_at: when the copy was last known to be complete.
+        index: of the state that readers see.
         counts: of events, for the metrics.
         on_change: called after rows were applied, and before any caller hears of them.
     """
 
     def __init__(self, terms: Terms, machine: KeyValueMachine) -> None:
         load_request_languages()
+        self.here = this_process().here
         self.terms = terms
         self.copy = Copy(machine, terms.prefixes)
         self.tables = Tables(terms.address)
@@ -74,6 +78,8 @@ class Instance:
         self.trouble: Trouble | None = None
         self.counts = collections.Counter[str]()
         self.on_change: Callable[[], object] | None = None
+        self.confirmed_at = -math.inf
+        self.index = self.copy_bytes = 0
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.upkeep)
         self._servers = Servers()
@@ -101,12 +107,18 @@ class Instance:
         self.calls.forsake(call)
         self._wake()
 
+    def measure(self) -> None:
+        """Have `Upkeep.size` renewed, if the server answers."""
+        if self._end is None and self.trouble is None and self.copy.ledger is not None:
+            self.upkeep.measure()
+            self._wake()
+
     def diagnosis(self) -> str:
         """Return what keeps calls from being answered, as a suffix for an error message."""
         noted_at, text = self._last_trouble
         if self.trouble is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
-            if ledger is not None and any(one.state is one.State.CLOSING for one in ledger.prefixes.copy().values()):
+            if ledger is not None and not all(one.is_leased for one in ledger.prefixes.copy().values()):
                 text = "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: allow more"
             else:
                 text = (
@@ -346,8 +358,7 @@ class Instance:
                 self.counts["rows"] += 1
                 self.counts["epochs"] += row.epoch is not None
         finally:
-            if self.on_change is not None:
-                self.on_change()
+            self._publish()
             for request in answers.keys() & self.calls.writes.keys():
                 self.calls.answer(self.calls.writes[request], answers[request])
         if reply.has_won and ledger.last.attempt:
@@ -356,16 +367,21 @@ class Instance:
             self.upkeep.check(attempt[0])
         return reply.outcome == b"end"
 
+    def _publish(self) -> None:
+        self.index, self.copy_bytes = self.copy.shown.index, self.copy.shown.bytes_in_use
+        if self.on_change is not None:
+            self.on_change()
+
     async def _confirm(self, sent: clock.Instant, fenced: list[Call]) -> None:
         """The copy has all rows that were committed before `sent`."""
         copy = self.copy
         if copy.driver is not copy.shown:
             await copy.show()
-            if self.on_change is not None:
-                self.on_change()
+            self._publish()
         if self._time.is_known:
             copy.shown.set_clock(self._time.ahead_of_lease_ns)
         copy.confirm(sent)
+        self.confirmed_at = sent.lease_ns / 1e9
         if self.trouble is not None and self._failures > 1:
             problems.log(logger, logging.INFO, "%s is reached again", self.terms.address)
         self.trouble, self._failures = None, 0

@@ -11,7 +11,7 @@ from tenure._api.commands import key_bytes
 from tenure._api.groups import OWN_RECORDS
 from tenure._core.clock import now_ns
 from tenure._postgresql.clock import DRIFT
-from tenure._postgresql.rows import Prefix
+from tenure._postgresql.rows import Prefix, State
 from tenure._store.copy_reads import PREFIXES
 from tenure._store.driver import touched_by
 from tenure.config import refuse
@@ -30,7 +30,7 @@ __all__ = ["EVERY_KEY", "LEASE_MS", "Leases", "checked_prefixes"]
 LEASE_MS = 1000
 ABANDONED = 3  # after so many leases, a reader opens a closing prefix: its writer has gone
 EVERY_KEY = b""  # an epoch closes this prefix, since lost rows may have leased any (rule 18)
-OPEN, LEASED, CLOSING = Prefix.State
+OPEN, LEASED, CLOSING = State
 
 
 def overlap(one: bytes, other: bytes) -> bool:

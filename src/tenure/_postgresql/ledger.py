@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tenure._postgresql.rows import Epoch, Prefix, Row
+from tenure._postgresql.rows import Epoch, Prefix, Row, State
 
 __all__ = ["Ledger"]
 
@@ -37,7 +37,7 @@ class Ledger:
         self.kinds = row.kinds or self.kinds
         for prefix, change in row.prefixes.items():
             self.prefixes[prefix] = change
-            if change.state is Prefix.State.OPEN:
+            if change.state is State.OPEN:
                 del self.prefixes[prefix]
         if row.attempt:
             self.attempt, self.unsaved_bytes = (self.number, row.time_ms), 0

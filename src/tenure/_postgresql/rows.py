@@ -15,7 +15,7 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-__all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "Unknown", "Verdict", "chained"]
+__all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Unknown", "Verdict", "chained"]
 
 FORMAT = 1
 RELEASE = 1  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
@@ -88,18 +88,24 @@ class Epoch(NamedTuple):
     server: Server = Server()
 
 
+class State(enum.IntEnum):
+    """Of a prefix. Readers use memory while it is leased, and writers wait until it is open."""
+
+    OPEN = 0
+    LEASED = 1
+    CLOSING = 2
+
+
 class Prefix(NamedTuple):
     """The state of a prefix, and the length of its lease."""
 
-    class State(enum.IntEnum):
-        """Readers use memory while it is leased. Writers wait until it is open."""
-
-        OPEN = 0
-        LEASED = 1
-        CLOSING = 2
-
     state: State
     lease_ms: int = 0
+
+    @property
+    def is_leased(self) -> bool:
+        """Whether readers may begin to rely on it."""
+        return self.state is State.LEASED
 
 
 @dataclass(slots=True)
@@ -166,7 +172,7 @@ class Row:
             self.effects = content
         elif kind == Record.PREFIX:
             state, lease_ms = PREFIX.unpack_from(content)
-            self.prefixes[content[PREFIX.size :]] = Prefix(Prefix.State(state), lease_ms)
+            self.prefixes[content[PREFIX.size :]] = Prefix(State(state), lease_ms)
         elif kind == Record.EPOCH:
             version, grants_from_ms, *server = EPOCH.unpack_from(content)
             self.epoch = Epoch(version, grants_from_ms, Server(*server))

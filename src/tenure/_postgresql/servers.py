@@ -43,7 +43,7 @@ class Servers:
 def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) -> Epoch:
     """Return the epoch that follows the copy's last row.
 
-    Its versions begin at the database's clock in microseconds. So they lie above those of lost rows that nobody has seen.
+    Its versions begin at the database's clock in microseconds, and so above those of lost rows that nobody has seen.
     """
     assert copy.ledger is not None
     former, highest = copy.ledger.epoch, max(copy.shown.version, copy.driver.version)

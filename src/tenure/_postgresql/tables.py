@@ -170,7 +170,8 @@ class Tables:
         (text,) = await self._row(
             b"%bSELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b')"
             % (WRITING, after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
-               text_of(offer.body), author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded), posts)
+               text_of(offer.body), author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
+               posts)
         )  # fmt: skip
         fate, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(fate, posted, outcome, int(clock_ms), identity, tail)
@@ -207,10 +208,13 @@ class Tables:
         """Read the database's clock."""
         return int((await self._row(b"SELECT @.clock_ms()"))[0])
 
-    async def size_bytes(self) -> int:
-        """The space that the store takes on the server's disk."""
-        names = b"unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
-        return int((await self._row(b"SELECT sum(pg_total_relation_size('@.' || name)) FROM " + names))[0])
+    async def size(self) -> tuple[int, int]:
+        """The number of rows in the log, and the bytes that the store takes on the server's disk."""
+        rows, size = await self._row(
+            b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log), sum(pg_total_relation_size('@.' || name))"
+            b" FROM unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
+        )
+        return int(rows), int(size)
 
     # ------------------------------------------------------------------------------------------------------- snapshots
 
@@ -259,8 +263,8 @@ class Tables:
         await self._row(
             WRITING + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
             b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
-            b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots) AND id NOT IN (SELECT id FROM @.snapshots)"
-            % KEPT_MS,
+            b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots)"
+            b" AND id NOT IN (SELECT id FROM @.snapshots)" % KEPT_MS,
             UPKEEP_S,
         )
 

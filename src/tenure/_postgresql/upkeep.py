@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import collections
 import logging
 from typing import TYPE_CHECKING
@@ -26,6 +27,7 @@ logger = logging.getLogger("tenure.postgresql")
 
 SNAPSHOT_BYTES = 2 << 20  # of rows, unless the store is larger
 SWEEP_POSTS, SWEEP_S = 1000, 30.0  # an instance that posts deletes ended posts after either
+MEASURE_S = 10.0
 ENDED_MS = 1000  # ago; an author may still be deleting later ones
 
 
@@ -35,12 +37,15 @@ class Upkeep:
     Attributes:
         is_snapshot_missing: whether this instance has found that the last attempt has failed.
         snapshots: how many it has written.
+        size: the rows in the log and the bytes of all tables, once they were measured.
     """
 
     def __init__(self, tables: Tables) -> None:
         self.is_snapshot_missing = False
         self.snapshots = 0
+        self.size: tuple[int, int] | None = None
         self._tables = tables
+        self._measured_at = -MEASURE_S
         self._chores: collections.deque[AsyncIterator[None]] = collections.deque()
         self._posts = 0  # since the last sweep
         self._swept_at = -SWEEP_S
@@ -77,15 +82,32 @@ class Upkeep:
             self._chores.append(self._sweep(self._swept_ms if self._swept_ms <= to_ms else 0, to_ms))
             self._posts, self._swept_at, self._swept_ms = 0, now_s(), to_ms
 
+    def measure(self) -> None:
+        """Renew `size`, unless that is recent."""
+        if now_s() > self._measured_at + MEASURE_S:
+            self._measured_at = now_s()
+            self._chores.append(self._measure())
+
+    async def measured(self) -> None:
+        """Wait for the first `size`, while it may still come."""
+        while self.size is None and self._chores:  # noqa: ASYNC110 - only operators wait
+            await asyncio.sleep(0.005)
+
     async def step(self) -> None:
         """Send the next statement. After a failure, a later author repeats the work."""
+        chore = self._chores[0]
         try:
-            await anext(self._chores[0])
+            await anext(chore)
         except StopAsyncIteration:
-            self._chores.popleft()
+            self._chores.remove(chore)
         except Trouble as trouble:
-            self._chores.popleft()
-            problems.log(logger, logging.WARNING, "the store's tables were not shortened this time: %s", trouble)
+            self._chores.remove(chore)
+            problems.log(
+                logger,
+                logging.WARNING,
+                "the upkeep of the store's tables has failed, and is repeated later: %s",
+                trouble,
+            )
 
     def give_up(self) -> None:
         """Drop all work."""
@@ -107,6 +129,10 @@ class Upkeep:
         yield
         while await self._tables.cut_log():
             yield
+
+    async def _measure(self) -> AsyncIterator[None]:
+        self.size = await self._tables.size()
+        yield
 
     async def _sweep(self, from_ms: int, to_ms: int) -> AsyncIterator[None]:
         await self._tables.drop_posts(from_ms, to_ms)

@@ -19,6 +19,7 @@ from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChann
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
 from tenure._store.attached import Incompatible, Reader
+from tenure._store.copy_reads import CopyCell
 from tenure._version import __version__
 from tenure.engine._runtime.outcome import Code
 
@@ -56,7 +57,7 @@ class Attachment:
         self.farewell: dict[str, Any] = {}
         self._reader = map_store(handshake, descriptors[1:], asked_ns)
         self.mapped = self._reader is not None
-        self._cells: WeakSet[ReaderCell] = WeakSet()
+        self._cells: WeakSet[ReaderCell | CopyCell] = WeakSet()
         self.connection = connection
         self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._door.setblocking(False)
@@ -68,13 +69,15 @@ class Attachment:
         self._crowded_until = 0.0
         self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
 
-    def lend_reader(self, cell: ReaderCell) -> Reader | None:
+    def lend_reader(self, cell: ReaderCell | CopyCell) -> Reader | None:
         """Put the reader into `cell`. The end takes it out again, so that an idle process frees the holder's memory."""
         return under_lock(self._lock, self._lend, cell)
 
-    def _lend(self, cell: ReaderCell) -> Reader | None:
+    def _lend(self, cell: ReaderCell | CopyCell) -> Reader | None:
         if self._reader is not None:
             self._cells.add(cell)
+            if isinstance(cell, CopyCell):
+                cell.freshness_place = self.handshake["freshness_place"]
             cell.reader = self._reader
         return self._reader
 

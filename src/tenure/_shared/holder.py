@@ -10,68 +10,56 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import dataclasses
 import errno
 import logging
 import os
 import socket
 import threading
 import time
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from tenure._core.reserve import must_refuse
-from tenure._host.exporter import Exporter
-from tenure._host.local_front import LocalFrontEnd
 from tenure._process.forks import this_process
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
 from tenure._shared.directory import have_all_returned, new_generation
 from tenure._shared.entrance import Entrance
 from tenure._shared.messages import PROTOCOL, framed, receive, send
 from tenure._shared.succession import Guest, Plan, next_plan, starters, this_build
+from tenure._shared.tenants import MemberTenant
 from tenure._version import __version__
-from tenure.engine._arguments import MemberArguments, differences, fields_of
-from tenure.engine._opening import open_engine
-from tenure.engine._runtime.passing_failures import Reopening, passing_failure
-from tenure.engine.protocol import Status
-from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError, Timeout
+from tenure.engine._arguments import differences, fields_of
+from tenure.errors import Closed, InvalidArgument, TenureError, Timeout
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.directory import SharedDirectory
-    from tenure._store.machine import KeyValueMachine
-    from tenure.admin.report import MemberReport
-    from tenure.engine._network.front_ends import HostFacts
-    from tenure.engine.native import NativeEngine
+    from tenure._shared.tenants import Tenant
 
-__all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "Holder"]
+__all__ = ["Holder"]
 
 logger = logging.getLogger("tenure.sharing")
 
-# What attached processes may use of the engine.
-ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
-ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
-ENGINE_CHANGES = {
-    "add_learner",
-    "add_voter",
-    "change_members",
-    "demote",
-    "promote",
-    "remove",
-    "replace",
-    "transfer_leadership",
-}
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # any number of them may be open during an outage
 
-RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
 RETRY_S = 0.02
-LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
 CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons for a hand-over
+
+
+def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], door: int) -> Tenant:
+    if "postgresql" not in arguments:
+        return MemberTenant(directory.path, arguments, door)
+    from tenure._shared.postgresql.tenant import CopyTenant
+
+    return CopyTenant(arguments, door)
 
 
 class Holder:
     """The member, in the process that has the claim on its directory.
 
     Attributes:
+        tenant: runs the member, or the copy of a store in PostgreSQL.
         closing: whether it has begun to end. Once this is set, it hands nothing over by itself.
     """
 
@@ -84,16 +72,12 @@ class Holder:
         self._builds = {this_build()}
         self._pid = os.getpid()
         self._here = this_process().here
-        self._exporter: Exporter | None = None
-        self._report: MemberReport | None = None
-        self._not_exported = "the member is not running"  # the reason
         self._changed = threading.Condition()  # guards `closing` and the next four
         self._connections: dict[socket.socket, threading.Thread] = {}
         self._guests: dict[socket.socket, Guest] = {}
         self._leaving: list[socket.socket] = []  # of processes whose `close` waits for the member's end
         self._reason = ""  # of the hand-over
         self._last_words: collections.deque[bytes] = collections.deque()  # of processes that have left
-        self._reopening = Reopening()
         self._ending = threading.Lock()
         self._has_ended = False
         try:
@@ -120,39 +104,13 @@ class Holder:
         self._running = running
         with contextlib.ExitStack() as stack:
             self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
-            given = MemberArguments.from_plain(running.arguments)
-            self.engine = self._open(given)
-            stack.callback(self.engine.close, graceful=False)
-            self._endpoints = stack.enter_context(contextlib.ExitStack())
-            if given.admin is not None:
-                from tenure.admin.embedded import start_admin
-                from tenure.coordinator.coordinator import Coordinator
-
-                self._endpoints.enter_context(start_admin(self.engine, Coordinator(self.engine), given))
-            self._entrance = Entrance(self._directory, self._door, self._exporter, framed(self._introduction()))
+            self.tenant = tenant_for(self._directory, running.arguments, self._inside.fileno())
+            stack.callback(self.tenant.close, graceful=False)
+            self._entrance = Entrance(self._directory, self._door, self.tenant.exporter, framed(self._introduction()))
             stack.callback(self._entrance.close)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
             self._acceptor.start()
             self._resources = stack.pop_all()
-
-    def _open(self, arguments: MemberArguments) -> NativeEngine:
-        deadline = time.monotonic() + RELEASE_S
-        while True:
-            try:
-                return open_engine(
-                    self._directory.path, arguments, [lambda _: LocalFrontEnd(self._inside.fileno()), self._export]
-                )
-            except DirectoryLocked:
-                if time.monotonic() > deadline:
-                    raise
-            time.sleep(RETRY_S)
-
-    def _export(self, facts: HostFacts) -> Exporter | None:
-        try:
-            self._exporter = Exporter(cast("KeyValueMachine", facts.state_machine))
-        except OSError as error:
-            self._exporter, self._not_exported = None, f"the holder cannot share it: {error}"
-        return self._exporter
 
     # ------------------------------------------------------------------------------------------------------ connections
 
@@ -205,9 +163,7 @@ class Holder:
         """Drop the stored answers of processes that have left. What fails here, the leader drops some minutes later."""
         with contextlib.suppress(IndexError, TenureError):
             while self._last_words:
-                last_word = self._last_words.popleft()
-                if self.engine.leader is not None:
-                    self.engine.propose(last_word, timeout=LAST_WORD_S)
+                self.tenant.end_session(self._last_words.popleft())
 
     def _crowded(self) -> Closed:
         """The other process tries again."""
@@ -226,7 +182,6 @@ class Holder:
             guest.requests, _ = receive(connection)
 
     def _introduction(self) -> dict[str, Any]:
-        config = self.engine.config
         return {
             "protocol": PROTOCOL,
             "version": __version__,
@@ -234,19 +189,16 @@ class Holder:
             "generation": self._generation,
             "arguments": self._running.arguments,
             "refusal": self._running.refusal,
-            "call_timeout_s": config.call_timeout_s,
-            "shutdown_timeout_s": config.shutdown_timeout_s,
-            "max_unit_bytes": config.options()["max_unit_bytes"],
-            "max_frame_bytes": config.max_frame_bytes,
-            "not_exported": self._not_exported,
+            "not_exported": self.tenant.not_exported,
+            **self.tenant.introduction(),
         }
 
     def _send_handshake(self, connection: socket.socket, guest: Guest) -> None:
         handshake = self._introduction()
         memory = []
-        if self._exporter is not None:
+        if (exporter := self.tenant.exporter) is not None:
             try:
-                memory = private_descriptors(self._exporter.admit)
+                memory = private_descriptors(exporter.admit)
             except Closed:  # the process still attaches, so that its calls learn why the member has failed
                 pass
             except OSError as error:
@@ -260,32 +212,13 @@ class Holder:
                 one.close()
 
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
-        machine = cast("KeyValueMachine", self.engine.state_machine)
         if name == "state_hash":
-            return machine.state_hash
-        if name == "obstacle":
-            return self.engine._calls.diagnosis()
+            return self.tenant.machine.state_hash
         if name == "date_ms":
-            return machine.date_ms()
-        if name == "report":
-            return self._member_report()
-        if name in ENGINE_VALUES:
-            return getattr(self.engine, name)
-        if name not in ENGINE_QUERIES | ENGINE_CHANGES:
+            return self.tenant.machine.date_ms()
+        if (answer := self.tenant.answer(name, arguments, named)) is NotImplemented:
             raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not know {name}")
-        try:
-            result = getattr(self.engine, name)(*arguments, **named)
-        except (TypeError, ValueError, AttributeError) as error:
-            raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
-        return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
-
-    def _member_report(self) -> dict[str, Any]:
-        """For the collectors of attached processes."""
-        from tenure.admin.embedded import report_of
-        from tenure.coordinator.coordinator import Coordinator
-
-        self._report = self._report or report_of(self.engine, Coordinator(self.engine))
-        return self._report.status()
+        return answer
 
     def _forget(self, connection: socket.socket) -> None:
         if not self._here[0]:
@@ -310,7 +243,7 @@ class Holder:
                     self.hand_over(reason)
 
     def _reopen_if_due(self) -> None:
-        if (cause := passing_failure(self.engine)) is not None and self._reopening.is_due(self.engine, cause):
+        if (cause := self.tenant.failure()) is not None:
             with contextlib.suppress(RuntimeError):  # the next check tries again
                 self.hand_over(f"it has failed ({cause})")
 
@@ -361,10 +294,10 @@ class Holder:
             try:
                 with contextlib.closing(self._claim), self._resources:
                     self._entrance.close()
-                    self._endpoints.close()
+                    self.tenant.close_endpoints()
                     if graceful:
                         self._end_sessions()
-                    self.engine.close(graceful=graceful, timeout=timeout)
+                    self.tenant.close(graceful=graceful, timeout=timeout)
                     self._send_farewell()
             finally:
                 self._hang_up()

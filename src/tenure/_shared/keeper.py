@@ -27,7 +27,6 @@ from tenure._shared.directory import SharedDirectory, have_all_returned
 from tenure._shared.holder import Holder
 from tenure._shared.messages import receive, send
 from tenure._shared.succession import Plan, this_build, this_service
-from tenure.errors import TenureError
 
 if TYPE_CHECKING:
     from tenure._shared.descriptors import Descriptor
@@ -185,14 +184,12 @@ class Keeper(Holder):
 
     def _await_signals(self) -> None:
         """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
-        engine = self.engine
         while True:
             if signal.sigwait(SIGNALS) == signal.SIGTERM:
                 self._terminated_at = self._terminated_at or time.monotonic()
                 self._reconsider()
-                with contextlib.suppress(TenureError):  # it does not lead, or no other member can
-                    if not self.closing and len(engine.configuration().voters) > 1:
-                        engine.transfer_leadership()
+                if not self.closing:
+                    self.tenant.expect_end()
 
 
 def has_files(build: Build | None) -> bool:

@@ -6,7 +6,7 @@ that cannot map the store has no replica (rule A10).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from tenure._api.commands import left_of
 from tenure._process.background import background
@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from tenure._shared.directory import SharedDirectory
+    from tenure._shared.socket_backend import Arguments
     from tenure._store.attached import Reader
-    from tenure.engine._arguments import MemberArguments
+    from tenure._store.copy_reads import CopyCell
 
 __all__ = ["MappedBackend"]
 
@@ -30,8 +31,10 @@ PASS_S = 0.001  # the member may answer a fence before the end of the pass in wh
 class MappedBackend(SocketBackend):
     """One `tenure.open(..., shared=True)`. After a takeover or a fork, its next read picks up the new mapping."""
 
-    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
-        self._cell = ReaderCell()
+    def __init__(
+        self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False, cell: CopyCell | None = None
+    ) -> None:
+        self._cell = cell or ReaderCell()
         self.lease_source = (None, self._cell)
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy)
@@ -46,7 +49,7 @@ class MappedBackend(SocketBackend):
     def _reader(self) -> Reader | None:
         """Return the reader of a living member, if there is one now, and let the compiled reads use it."""
         self.check()
-        reader = self._cell.reader
+        reader = cast("Reader | None", self._cell.reader)
         if reader is not None and reader.alive:
             return reader
         attachment = self.link().attachment

@@ -23,10 +23,21 @@ from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["PROTOCOL", "check_plain", "framed", "receive", "receive_descriptors", "send", "send_descriptors"]
+__all__ = [
+    "ERROR",
+    "PROTOCOL",
+    "check_plain",
+    "framed",
+    "receive",
+    "receive_descriptors",
+    "send",
+    "send_descriptors",
+    "unframed",
+]
 
 PROTOCOL = 1  # of these messages and of channels; it changes only if two versions cannot work together
 SIZE_BYTES = 4
+ERROR = -1  # the code of a channel's reply whose answer is a framed error
 MAX_DESCRIPTORS = 8
 RECORDS = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
 ERRORS = [one for one in vars(errors).values() if isinstance(one, type) and issubclass(one, errors.TenureError)]
@@ -51,6 +62,11 @@ def framed(message: object) -> bytes:
     """Return the bytes of a message."""
     body = pickle.dumps(message, 5)
     return len(body).to_bytes(SIZE_BYTES, "little") + body
+
+
+def unframed(data: bytes) -> Any:
+    """The reverse of `framed`."""
+    return Unpickler(io.BytesIO(data[SIZE_BYTES:])).load()
 
 
 def check_plain(name: str, value: object) -> None:

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Overview
 from tenure._api.codec import encode, locks
@@ -22,7 +22,7 @@ from tenure._host.local_front import CALL, FENCE
 from tenure._process.clock import now_s
 from tenure._shared.channels import GRACE_S, NOT_SENT
 from tenure._shared.link import POLL_S, links_of_process
-from tenure._shared.messages import check_plain, receive, send
+from tenure._shared.messages import ERROR, check_plain, receive, send, unframed
 from tenure.config import check_seconds, checked_config, refuse, timeout_seconds
 from tenure.engine._arguments import IDENTITY, differences
 from tenure.engine._directory.cluster_name import cluster_uuid
@@ -35,9 +35,8 @@ if TYPE_CHECKING:
     from tenure._shared.attachment import Attachment
     from tenure._shared.directory import SharedDirectory
     from tenure._shared.link import Link
-    from tenure.engine._arguments import MemberArguments
 
-__all__ = ["SocketBackend"]
+__all__ = ["Arguments", "Attempts", "SocketBackend"]
 
 logger = logging.getLogger("tenure.sharing")
 
@@ -48,12 +47,18 @@ WRITE = Call.WRITE  # looking a member up in its enum is slow
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 
 
+class Arguments(Protocol):
+    """Those of the holder's tenant."""
+
+    def plain(self) -> dict[str, Any]: ...
+
+
 class SocketBackend(Backend):
     """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
 
     may_block_a_loop = True  # the member is on this machine
 
-    def __init__(self, directory: SharedDirectory, arguments: MemberArguments, *, is_copy: bool = False) -> None:
+    def __init__(self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False) -> None:
         """The `arguments` of a copy are those that the member once had, so they must not change it back."""
         given = checked_plain(arguments)
         asked = {name: value for name, value in given.items() if name in IDENTITY or not is_copy}
@@ -161,6 +166,10 @@ class SocketBackend(Backend):
         """See `Backend`."""
         return Attempts(self, Call.READ, None)._diagnosis(b"")
 
+    def late_error(self, call: Call, diagnosis: str, *, is_in_doubt: bool) -> TenureError:
+        """Return the error of a call whose time is up."""
+        return (timed_out if is_in_doubt else given_up)(call, diagnosis)
+
     def overview(self) -> Overview:
         """See `Backend`."""
         holder = f"process {self._link.handshake['pid']} of this machine"
@@ -185,11 +194,11 @@ class SocketBackend(Backend):
             time.sleep(attempts.failed(Code.CLOSED, reason))
 
 
-def checked_plain(arguments: MemberArguments) -> dict[str, Any]:
+def checked_plain(arguments: Arguments) -> dict[str, Any]:
     """Return `arguments.plain()`, after the checks that the holder needs to compare them."""
     given = arguments.plain()
     if not isinstance(given.get("config", {}), dict):
-        checked_config(arguments.config)
+        checked_config(given["config"])
     if "cluster" in given:
         cluster_uuid(given["cluster"])
     for name, value in given.items():
@@ -244,7 +253,7 @@ class Attempts:
             check_seconds("timeout", timeout_s)
         limit_s: float = link.handshake["call_timeout_s"] if timeout_s is None else timeout_s
         if limit_s <= 0:
-            raise given_up(call)
+            raise backend.late_error(call, "", is_in_doubt=False)
         self.deadline = self._begun + limit_s
 
     def run(self, request: bytes) -> tuple[int, bytes]:
@@ -294,7 +303,7 @@ class Attempts:
         elif self._backend.is_closed():
             error = Closed("the store is closed")
         elif now >= self.deadline:
-            error = (timed_out if self._in_doubt else given_up)(self._call, self._diagnosis(answer))
+            error = self._backend.late_error(self._call, self._diagnosis(answer), is_in_doubt=self._in_doubt)
         else:
             self.link.tend()
             return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
@@ -319,6 +328,9 @@ class Attempts:
         return text
 
     def _error(self, code: int, answer: bytes) -> TenureError:
+        if code == ERROR:
+            error: TenureError = unframed(answer)
+            return error
         failure, gauges = None, {}
         if code == Code.FAILED:
             with contextlib.suppress(OSError, TenureError):

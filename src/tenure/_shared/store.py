@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory
-from tenure._shared.holder import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
 from tenure._shared.mapped_backend import MappedBackend
+from tenure._shared.tenants import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
 from tenure._store.lease_reads import LeaseReads
 from tenure.engine._arguments import MemberArguments
 from tenure.store import Store

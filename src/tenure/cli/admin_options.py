@@ -28,6 +28,7 @@ EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"
 
+T = TypeVar("T")
 Decorated = TypeVar("Decorated", bound="Callable[..., Any]")
 
 
@@ -45,7 +46,7 @@ token_option = click.option(
 )
 
 
-def admin_options(command: Decorated) -> Decorated:
+def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorated:
     """The options by which a command finds a member."""
     for option in (
         click.option("--json", "as_json", is_flag=True, help="Print one JSON object."),
@@ -62,7 +63,7 @@ def admin_options(command: Decorated) -> Decorated:
             "--admin",
             "addresses",
             multiple=True,
-            required=True,
+            required=needs_address,
             envvar="TENURE_ADMIN",
             metavar="HOST:PORT",
             help="Admin address of a member; of several, the first that answers is used. [default: $TENURE_ADMIN]",
@@ -115,7 +116,7 @@ def client_of(addresses: tuple[str, ...], token_file: Path | None, ca: Path | No
         raise click.BadParameter(str(error), param_hint="--admin") from None
 
 
-def ask(question: Callable[[], dict[str, Any]], *, as_json: bool) -> dict[str, Any]:
+def ask(question: Callable[[], T], *, as_json: bool) -> T:
     """Run `question` and return its answer. On an error, print it and exit."""
     from tenure.admin.wire import error_json
     from tenure.errors import NotLeader, OutcomeUnknown, TenureError

@@ -5,20 +5,25 @@ Exit codes: 0 done, 1 failed, 2 the command line is invalid.
 
 from __future__ import annotations
 
+import os
 import signal
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure._urls import PostgresqlUrl, names_postgresql
 from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
 from tenure.cli.directory_type import Directory
+from tenure.cli.store_options import directory_of, located
 from tenure.errors import TenureError
 from tenure.migration.report import MigrationError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._postgresql.address import Address
     from tenure.migration.backup import Manifest
 
 __all__ = ["backup", "restore"]
@@ -29,25 +34,35 @@ MEMBER_ID = click.IntRange(1, 2**64 - 1)
 @click.command("backup")
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @click.option("--replace", is_flag=True, help="Replace FILE if it exists, once the new backup is complete.")
-@admin_options
+@click.option(
+    "--url",
+    metavar="URL",
+    help="In place of --admin: a store in PostgreSQL, or a directory on this machine. [default: $TENURE_URL]",
+)
+@partial(admin_options, needs_address=False)
 def backup(
     file: Path,
     *,
     replace: bool,
+    url: str | None,
     addresses: tuple[str, ...],
     ca: Path | None,
     token_file: Path | None,
     timeout: float,
     as_json: bool,
 ) -> None:
-    """Save all data of a running cluster to FILE. It contains every write that was acknowledged before the command."""
+    """Save all data of a store to FILE. It contains every write that was acknowledged before the command."""
     from tenure.admin.backup import save_backup
 
-    token, tls = read_token(token_file), trust(ca)
-    valid = client_of(addresses, None, None).addresses
-    facts = facts_of(
-        lambda: save_backup(valid, file, replace=replace, timeout_s=timeout, token=token, tls=tls), as_json
-    )
+    if url is None and addresses:
+        token, tls = read_token(token_file), trust(ca)
+        valid = client_of(addresses, None, None).addresses
+        work = partial(save_backup, valid, file, replace=replace, timeout_s=timeout, token=token, tls=tls)
+    elif url is None and "TENURE_URL" not in os.environ:
+        raise click.UsageError("Give either --admin or --url, or set TENURE_URL.")
+    else:
+        work = partial(save_from_here, url, file, replace=replace, timeout_s=timeout)
+    facts = facts_of(work, as_json)
     facts |= {"file": str(file), "bytes": file.stat().st_size}
     if as_json:
         echo_json(facts)
@@ -55,9 +70,40 @@ def backup(
         click.echo("saved cluster {cluster} up to log index {index} in {file} ({bytes:,} bytes)".format_map(facts))
 
 
+def save_from_here(url: str | None, path: Path, *, replace: bool, timeout_s: float) -> Manifest:
+    """Save a verified backup of a store that this process opens."""
+    from tenure._configuration import values
+    from tenure.cli.data_directory import open_directory
+    from tenure.migration.backup import Backup, verify
+    from tenure.migration.files import new_file
+
+    location = located(url)
+    if not isinstance(location, values.Directory | PostgresqlUrl):
+        raise click.BadParameter("members send backups from their admin address: use --admin", param_hint="--url")
+    with new_file(path, replace=replace) as file:
+        if isinstance(location, PostgresqlUrl):
+            from tenure._postgresql.store import terms_of
+            from tenure.migration.postgresql import write_backup
+
+            write_backup(terms_of(location), file, timeout_s)
+        else:
+            with open_directory(Path(directory_of(location))) as store:
+                Backup(store.engine, timeout_s, store).write(file)
+        file.flush()
+        return verify(file, "the new file", "check the disk")
+
+
+class Target(Directory):
+    """A directory, or a URL of PostgreSQL."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """See `Directory`."""
+        return located(value) if names_postgresql(str(value)) else super().convert(value, param, ctx)
+
+
 @click.command("restore")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.argument("directory", type=Directory(path_type=Path))
+@click.argument("directory", type=Target(path_type=Path))
 @click.option("--cluster", metavar="NAME", help="The name of the new cluster. [default: the name in the backup]")
 @click.option("--id", "member_id", type=MEMBER_ID, metavar="ID", help="The member that uses DIRECTORY. [default: 1]")
 @click.option(
@@ -67,11 +113,25 @@ def backup(
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def restore(
-    file: Path, directory: Path, *, cluster: str | None, member_id: int | None, members: str | None, as_json: bool
+    file: Path,
+    directory: Path | PostgresqlUrl,
+    *,
+    cluster: str | None,
+    member_id: int | None,
+    members: str | None,
+    as_json: bool,
 ) -> None:
-    """Create the DIRECTORY of a member of a new cluster from the backup in FILE."""
+    """Create the DIRECTORY of a member of a new cluster from the backup in FILE.
+
+    In place of DIRECTORY it takes the URL of a store in PostgreSQL that no instance has opened yet.
+    """
     from tenure.migration import backup as backups
 
+    if isinstance(directory, PostgresqlUrl):
+        if (cluster, member_id, members) != (None, None, None):
+            raise click.UsageError("a store in PostgreSQL has no cluster and no members: leave those options out")
+        restore_to_database(file, directory, as_json=as_json)
+        return
     # Three directories that were restored with --id alone would be three clusters, each accepting writes.
     if (members is None) != (member_id is None):
         raise click.UsageError("--id and --members belong together, as in --id 2 --members 1,2,3")
@@ -86,6 +146,24 @@ def restore(
     else:
         line = "restored the backup of {taken} to {directory}: member {member} of cluster {cluster}, members {members}"
         click.echo(line.format_map(facts))
+
+
+def restore_to_database(file: Path, url: PostgresqlUrl, *, as_json: bool) -> None:
+    """`restore` into PostgreSQL."""
+
+    def address() -> Address:
+        from tenure._postgresql.store import terms_of
+
+        return terms_of(url).address
+
+    target = ask(address, as_json=as_json)
+    from tenure.migration import postgresql
+
+    facts = facts_of(lambda: postgresql.restore(file, target), as_json) | {"store": str(target)}
+    if as_json:
+        echo_json(facts)
+    else:
+        click.echo("restored the backup of {taken} to {store}".format_map(facts))
 
 
 def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:

@@ -11,6 +11,7 @@ Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is rea
 from __future__ import annotations
 
 import json
+import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure._urls import names_postgresql
 from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
 
 if TYPE_CHECKING:
@@ -37,7 +39,7 @@ UNASKED = "member {member_id} was not asked, so it may hang or be behind: add it
 
 
 @click.command("status")
-@click.argument("addresses", nargs=-1, required=True, metavar="ADDRESS...")
+@click.argument("addresses", nargs=-1, metavar="ADDRESS...")
 @click.option("--json", "as_json", is_flag=True, help="Print the members' reports, one JSON object per line.")
 @click.option(
     "--timeout",
@@ -61,7 +63,16 @@ def status(
     token_file: Path | None,
     wait: float | None,
 ) -> None:
-    """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
+    """Show the members at these admin addresses (HOST:PORT), and the members that they know.
+
+    In place of addresses it takes the URL of a store in PostgreSQL, by default that of $TENURE_URL.
+    """
+    if len(addresses) <= 1 and names_postgresql(url := "".join(addresses) or os.environ.get("TENURE_URL", "")):
+        from tenure.cli.postgresql import database_url, show_status
+
+        show_status(database_url(url), wait or timeout, as_json=as_json)
+    if not addresses:
+        raise click.UsageError("Give the admin address of a member, or the URL of a store in PostgreSQL.")
     from tenure.admin.client import split_address
     from tenure.admin.sentences import job_lines, notice_lines, problem_lines, unreachable_lines, version_lines
 

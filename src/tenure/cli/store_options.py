@@ -18,16 +18,16 @@ from tenure._password_files import password_in
 from tenure._urls import MembersUrl, PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, trust
 from tenure.cli.directory_type import Directory
-from tenure.config import refuse
 from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._configuration.values import Location
+    from tenure._postgresql.store import PostgresStore
     from tenure.store import Store
 
-__all__ = ["with_store"]
+__all__ = ["database", "described_by", "directory_of", "located", "with_store"]
 
 PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -99,7 +99,8 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
                 with connection(location, password_file, ca, timeout) as store:
                     command(store, timeout, **arguments)
         except Unauthorized as error:
-            leave(f"tenure: {error} (see --password-file or ${PASSWORD_VARIABLE})", EXIT_REFUSED)
+            hint = "" if isinstance(location, PostgresqlUrl) else f" (see --password-file or ${PASSWORD_VARIABLE})"
+            leave(f"tenure: {error}{hint}", EXIT_REFUSED)
         except Timeout as error:
             place = f"{','.join(location.addresses)}: " if isinstance(location, MembersUrl) else ""
             leave(f"tenure: {place}{error}", EXIT_REFUSED)
@@ -139,14 +140,17 @@ def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
 
 
 def directory_of(location: values.Directory) -> str:
+    """Return its path, as `tenure.open` would."""
     from tenure.engine._directory.names import directory_named
 
     return directory_named(location.name)
 
 
-def database(url: PostgresqlUrl, timeout_s: float) -> Store:
+def database(url: PostgresqlUrl, timeout_s: float) -> PostgresStore:
     """Open a store in PostgreSQL for one command."""
-    raise refuse("url", "this build cannot keep a store in PostgreSQL")
+    from tenure._postgresql.store import PostgresStore, terms_of
+
+    return PostgresStore(terms_of(url)._replace(prefixes=()), timeout_s)  # a lease would only delay writers
 
 
 def run_in(directory: Path, command: Callable[..., None], timeout_s: float, arguments: dict[str, Any]) -> None:

@@ -29,12 +29,13 @@ from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import StorageError
 from tenure.migration.report import MigrationError
-from tenure.migration.unfinished import has_unfinished_import
+from tenure.migration.unfinished import CHECKPOINT, has_unfinished_import
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from tenure.engine.native import NativeEngine
+    from tenure.store import Store
 
 FORMAT = 1
 MANIFEST = "manifest.json"
@@ -73,36 +74,57 @@ def snapshot_name(group: int, index: int, term: int) -> str:
 # --------------------------------------------------------------------------------------------------------------- taking
 
 
+def new_archive(output: IO[bytes]) -> zipfile.ZipFile:
+    """Begin a backup on a stream, which need not be seekable."""
+    return zipfile.ZipFile(output, "w", zipfile.ZIP_DEFLATED, compresslevel=1)
+
+
+def add_manifest(archive: zipfile.ZipFile, manifest: Manifest) -> None:
+    """It comes last, so an archive that a failure has cut short has none."""
+    archive.writestr(MANIFEST, json.dumps({"format": FORMAT, **dataclasses.asdict(manifest)}))
+
+
 class Backup:
     """Snapshots of a running member that contain every write acknowledged before this object was made."""
 
-    def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
-        """Take the snapshots. Raises `Timeout` if no majority confirms within `timeout_s` that they are current."""
-        self._engine = engine
+    def __init__(self, engine: NativeEngine, timeout_s: float, store: Store | None = None) -> None:
+        """Take the snapshots. Raises `Timeout` if no majority confirms within `timeout_s` that they are current.
+
+        With `store`, the engine is that store's, and may run in another process.
+        """
+        self._engine, self._store, self._timeout_s = engine, store, timeout_s
         self._taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         self._folder = SnapshotFolder(engine.directory, cluster_uuid(engine.cluster).bytes)
-        self._unfinished_import = False
-        for group in engine.groups:
-            group.linearizable_read(timeout=timeout_s)
-            self._unfinished_import |= has_unfinished_import(engine)
-            group.take_snapshot(timeout=SNAPSHOT_S)
+        self._groups = len(engine.groups) if store is None else 1
+        if store is None:
+            for group in engine.groups:
+                group.linearizable_read(timeout=timeout_s)
+        self._unfinished_import = self._has_unfinished_import()
+        for one in engine.groups if store is None else [engine]:
+            one.take_snapshot(timeout=SNAPSHOT_S)
+
+    def _has_unfinished_import(self) -> bool:
+        """The read of a store is also its fence."""
+        store = self._store
+        return (
+            has_unfinished_import(self._engine) if store is None else store.exists(CHECKPOINT, timeout=self._timeout_s)
+        )
 
     def write(self, output: IO[bytes]) -> None:
         """Write the archive to a stream, which need not be seekable."""
         snapshots = []
-        with zipfile.ZipFile(output, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
-            for group in range(len(self._engine.groups)):
+        with new_archive(output) as archive:
+            for group in range(self._groups):
                 file, index, term = self._open_newest(group)
                 with file, archive.open(snapshot_name(group, index, term), "w", force_zip64=True) as member:
                     shutil.copyfileobj(file, member, CHUNK_BYTES)
                 snapshots.append((index, term))
             # An import may have begun or ended while the snapshots were taken, so the store is asked before and after.
-            unfinished = self._unfinished_import or has_unfinished_import(self._engine)
-            # The manifest comes last, so an archive that a failure has cut short has none.
+            unfinished = self._unfinished_import or self._has_unfinished_import()
             manifest = Manifest(
                 secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots, unfinished
             )
-            archive.writestr(MANIFEST, json.dumps({"format": FORMAT, **dataclasses.asdict(manifest)}))
+            add_manifest(archive, manifest)
 
     def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
         """The group's newest snapshot, verified. Once it is open, the member may delete it."""

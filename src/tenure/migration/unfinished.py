@@ -6,7 +6,13 @@ Members import this module, so it needs no Redis client.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from tenure._store.held_state import Snapshot
 from tenure._store.machine import KeyValueMachine
+
+if TYPE_CHECKING:
+    from tenure._store.reading import View
 
 __all__: list[str] = []
 
@@ -19,4 +25,9 @@ FINISH_IT = "switch over, after running `tenure import --follow` again if it has
 def has_unfinished_import(engine: object) -> bool:
     """Whether this member's own copy of the store has the checkpoint. It asks no other member."""
     machine = getattr(engine, "state_machine", None)
-    return isinstance(machine, KeyValueMachine) and machine.hold().count(CHECKPOINT, CHECKPOINT + b"\0") > 0
+    return isinstance(machine, KeyValueMachine) and is_unfinished(machine.view)
+
+
+def is_unfinished(view: View) -> bool:
+    """The same for any replica."""
+    return Snapshot(view).count(CHECKPOINT, CHECKPOINT + b"\0") > 0

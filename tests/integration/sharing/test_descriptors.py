@@ -117,7 +117,7 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
     with tenure.open(directory, shared=True) as store, ThreadPoolExecutor() as pool:
         store.increment("n")
         holder.do(TAKE_ALL)
-        holder.do("snapshot = threading.Thread(target=store._backend.link()._holder.engine.take_snapshot)")
+        holder.do("snapshot = threading.Thread(target=store._backend.link()._holder.tenant.engine.take_snapshot)")
         holder.do("snapshot.start()")
         writes = pool.submit(lambda: [write() for _ in range(8)])
         until(lambda: "too many files are open" in holder.do("log.getvalue()"))

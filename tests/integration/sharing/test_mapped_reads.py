@@ -92,7 +92,7 @@ def test_snapshots_and_watchers_outlive_the_holder(holder, store, end):
 def test_a_watcher_gives_up_when_no_process_takes_over(holder, store):
     changes = store.watch()
     store._backend.link().handshake["call_timeout_s"] = 0.1
-    holder.do("store._backend.link()._holder.engine.close()")  # as after a failed disk: the holder stays
+    holder.do("store._backend.link()._holder.tenant.engine.close()")  # as after a failed disk: the holder stays
     with pytest.raises(Closed, match="no process has taken over"):
         next(changes)
 

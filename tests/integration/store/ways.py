@@ -53,11 +53,19 @@ def connection(folder):
         yield store
 
 
-def postgresql(folder, **arguments):
-    from tenure._postgresql.store import open_postgresql
+def postgresql(folder):
+    return tenure.open(new_store(), read_mostly=["never written/"])
 
-    u, n = new_store().split("&name=")
-    return open_postgresql(u, name=n, **arguments)
+
+@contextlib.contextmanager
+def shared_postgresql(folder):
+    url = new_store()
+    with Worker(url) as holder:
+        holder.do("store = tenure.open(directory, shared=True)")
+        with tenure.open(url, shared=True) as store:
+            assert store.holder_pid == holder.pid
+            yield store
+    until(lambda: not keepers(store._backend._link.directory.path))
 
 
 @contextlib.contextmanager
@@ -75,5 +83,6 @@ WAYS = {
     "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
     "connection": Way(connection, NEEDS_A_MEMBER),
     "postgresql": Way(postgresql, {}),
+    "shared postgresql": Way(shared_postgresql, {}),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }

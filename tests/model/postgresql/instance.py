@@ -134,9 +134,9 @@ class Instance:
         for id, request in own.items():
             request.may_be_posted = True
             self.world.judge.calls[id].last_sent = self.world.now
-        if row._replace(answers=()) == start and (is_first_try or not self.on("refusal_by_row")):
-            if Answer.TIMEOUT not in answers.values():
-                return None, posts, tuple(answers)
+        is_unchanged = row._replace(answers=()) == start and Answer.TIMEOUT not in answers.values()
+        if is_unchanged and (is_first_try or not self.on("refusal_by_row")):
+            return None, posts, tuple(answers)
         return row, posts, ()
 
     def _post_of(self, id: int, row: Row) -> Post:

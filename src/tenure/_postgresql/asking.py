@@ -1,0 +1,96 @@
+"""How other threads and event loops wait for an instance. They may be interrupted anywhere."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from tenure._postgresql.calls import Call, late_error
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+from tenure._process.waiting import Bell
+from tenure.errors import TenureError, Timeout
+
+if TYPE_CHECKING:
+    from tenure._postgresql.instance import Instance
+
+__all__ = ["CLOSING_S", "ask", "ask_async", "await_first_copy", "end"]
+
+GRACE_S = 0.15  # for the row that cancels a request; a call ends at most 0.2 s after its time limit
+OPENING_S = 3.0  # for which `open` waits without any progress
+CLOSING_S = 30.0  # for the writes and the snapshot that are under way
+
+
+def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
+    """Return the store's answer. An empty request is a fence."""
+    bell, helper = Bell(), background()
+    call = Call(request, bell.ring, is_read=is_read)
+    try:
+        helper.post(instance.add, call)
+        if not helper.wait_for(bell, call.is_over, limit_s) and not call.withdraw():
+            helper.post(instance.forsake, call)
+            helper.wait_for(bell, call.is_over, GRACE_S)
+        return result_of(call, instance)
+    finally:
+        if not call.is_over():
+            call.withdraw()
+            helper.post(instance.forsake, call)
+
+
+async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
+    """See `ask`."""
+    bell, helper = Bell(), background()
+    call = Call(request, bell.ring, is_read=is_read, leases=leases)
+    try:
+        helper.post(instance.add, call)
+        if not await helper.wait_for_async(bell, call.is_over, limit_s) and not call.withdraw():
+            helper.post(instance.forsake, call)
+            await helper.wait_for_async(bell, call.is_over, GRACE_S)
+        return result_of(call, instance)
+    finally:
+        if not call.is_over():
+            call.withdraw()
+            helper.post(instance.forsake, call)
+
+
+def result_of(call: Call, instance: Instance) -> bytes:
+    if isinstance(found := call.outcome, bytes):
+        return found
+    if found is None:  # after a signal handler's fork, the parent goes on with the call
+        raise late_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
+    raise late_error(instance.diagnosis(), is_sent=False) if type(found) is Timeout and call.is_forsaken else found
+
+
+def await_first_copy(instance: Instance) -> None:
+    """Wait while the copy is loaded. An outage raises nothing, but a cause that only an operator can remove does."""
+    bell, helper = Bell(), background()
+    call = Call(b"", bell.ring, is_read=True)
+    progress, deadline = -1, now_s()
+    try:
+        helper.post(instance.add, call)
+        while not helper.wait_for(bell, call.is_over, 0.01) and instance.trouble is None:
+            if progress != (progress := instance.tables.statements):
+                deadline = now_s() + OPENING_S
+            elif now_s() > deadline:
+                break
+    finally:
+        helper.post(instance.forsake, call)
+    if isinstance(call.outcome, TenureError) and not isinstance(call.outcome, Timeout):
+        raise call.outcome
+    if (trouble := instance.trouble) is not None and trouble.error is not None and trouble.is_lasting:
+        raise trouble.error(f"{instance.terms.address}: {trouble}")
+
+
+def end(instance: Instance, limit_s: float) -> None:
+    """Let an instance finish for at most `limit_s` seconds, and close it."""
+    helper = background()
+    try:
+        with contextlib.suppress(Overdue, RuntimeError):
+            if limit_s > 0:
+                helper.run(instance.finish, limit_s)
+            helper.run(instance.close, 1.0)
+            return
+    except BaseException:
+        helper.start(instance.close)
+        raise
+    helper.start(instance.close)

@@ -1,0 +1,108 @@
+"""What an instance tells operators: its metrics, and the facts for the page and for `tenure status`. Any thread."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import math
+from typing import TYPE_CHECKING
+
+from tenure._api.backend import Metric, Overview
+from tenure._postgresql.leases import EVERY_KEY
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    from tenure._postgresql.instance import Instance
+    from tenure._postgresql.ledger import Ledger
+
+__all__ = ["COUNTERS", "GAUGES", "metrics_of", "overview_of"]
+
+MEASURING_S = 1.0
+# The names have the prefix `tenure_postgresql_`.
+COUNTERS = {
+    "statements": "statements that this instance has sent",
+    "appends": "rows that it has appended",
+    "conflicts": "rows that it has offered in vain, mostly because another instance was faster",
+    "rows": "rows that it has applied",
+    "epochs": "epochs that it has seen begin: the server was restarted or replaced",
+    "losses": "times that it has found acknowledged rows lost",
+    "loads": "times that it has loaded its copy",
+    "snapshots": "snapshots that it has written",
+    "failures": "statements and connections that have failed",
+}
+GAUGES = {
+    "copy_age_seconds": "since the copy was last known to be complete; it grows while nothing reads",
+    "copy_bytes": "memory that the copy takes",
+    "leased_prefixes": "prefixes that are leased",
+    "log_rows": "rows in the log, as measured a few seconds ago",
+    "tables_bytes": "space that the store takes on the server, as measured a few seconds ago",
+}
+
+
+def values_of(instance: Instance) -> dict[str, float]:
+    ledger, upkeep = instance.copy.ledger, instance.upkeep
+    prefixes = [] if ledger is None else list(ledger.prefixes.copy().values())
+    return {
+        **instance.counts.copy(),
+        "statements": instance.tables.statements,
+        "snapshots": upkeep.snapshots,
+        "copy_age_seconds": now_s() - instance.confirmed_at,
+        "copy_bytes": instance.copy_bytes,
+        "leased_prefixes": sum(one.is_leased for one in prefixes),
+        **({} if upkeep.size is None else dict(zip(("log_rows", "tables_bytes"), upkeep.size, strict=True))),
+    }
+
+
+def metrics_of(instance: Instance) -> list[Metric]:
+    """It does not wait, so the sizes are those of an earlier call."""
+    background().post(instance.measure)
+    values = values_of(instance)
+    counters = [
+        Metric(f"postgresql_{name}_total", "counter", text, values.get(name, 0)) for name, text in COUNTERS.items()
+    ]
+    known = [name for name in GAUGES if math.isfinite(values.get(name, math.inf))]
+    return counters + [Metric(f"postgresql_{name}", "gauge", GAUGES[name], values[name]) for name in known]
+
+
+def overview_of(instance: Instance) -> Overview:
+    """It waits a moment for the sizes."""
+    background().post(instance.measure)
+    with contextlib.suppress(Overdue, RuntimeError):
+        background().run(instance.upkeep.measured, MEASURING_S)
+    values, ledger, trouble = values_of(instance), instance.copy.ledger, instance.trouble
+    facts = [("Store", str(instance.terms.address).removeprefix("the store "))]
+    if ledger is not None and math.isfinite(values["copy_age_seconds"]):
+        facts += [
+            ("Copy", "{copy_bytes:,} bytes, complete as of {copy_age_seconds:.1f} s ago".format_map(values)),
+            ("Server", server_text(ledger)),
+            ("Prefixes", prefixes_text(ledger)),
+        ]
+    if "log_rows" in values:
+        facts.append(("Tables", "{tables_bytes:,} bytes, with {log_rows:,} rows in the log".format_map(values)))
+    counts = {name: values.get(name, 0) for name in COUNTERS}
+    facts.append(
+        ("This instance", "{statements:,} statements, {appends:,} rows, {conflicts:,} conflicts".format_map(counts))
+    )
+    if trouble is not None:
+        return Overview("PostgreSQL does not serve the store", [*facts, ("Cause", str(trouble))], needs_attention=True)
+    if counts["losses"]:
+        return Overview(
+            "PostgreSQL has lost acknowledged writes since this instance began", facts, needs_attention=True
+        )
+    return Overview("The store is working", facts)
+
+
+def server_text(ledger: Ledger) -> str:
+    server = ledger.epoch.server
+    started = datetime.datetime.fromtimestamp(server.started_us // 10**6, datetime.UTC)
+    return f"running since {started:%Y-%m-%d %H:%M:%S} UTC" + (
+        f", timeline {server.timeline}" if server.timeline else ""
+    )
+
+
+def prefixes_text(ledger: Ledger) -> str:
+    """Without their names, since every visitor of the page sees it."""
+    prefixes = [one for prefix, one in ledger.prefixes.copy().items() if prefix != EVERY_KEY]
+    leased = sum(one.is_leased for one in prefixes)
+    return f"{leased} leased, {len(prefixes) - leased} closing"

@@ -1,0 +1,159 @@
+"""`Front`: passes the requests of attached processes to an instance. `_host/local_front.pyx` describes the frames.
+
+It runs on the background thread, beside the instance.
+"""
+
+from __future__ import annotations
+
+import _socket
+import array
+import asyncio
+import contextlib
+import socket
+from functools import partial
+from typing import TYPE_CHECKING
+
+from tenure._core.reserve import must_refuse
+from tenure._host.local_front import CALL, FENCE, GIVE_UP
+from tenure._postgresql.calls import Call
+from tenure._process.background import Doorbell
+from tenure._process.forks import this_process
+from tenure._shared.channels import REPLY, REQUEST
+from tenure._shared.messages import ERROR, framed
+from tenure.engine._runtime.outcome import OK, Code
+from tenure.errors import Closed, OutcomeUnknown, Timeout
+
+if TYPE_CHECKING:
+    from tenure._postgresql.instance import Instance
+
+__all__ = ["LEASING", "Front"]
+
+LEASING = b"\0"  # begins a call that is a fence. The bits of `Call.leases` follow.
+UNNUMBERED = b"\1"  # a Redis command that only reads, since an attached process numbers its writes
+READ_BYTES = 1 << 16
+CROWDED = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
+
+
+class Front:
+    """Serves the connections that arrive on the socket `door`, which its caller keeps open until `close`."""
+
+    def __init__(self, instance: Instance, door: int) -> None:
+        self._instance = instance
+        self._door = Doorbell(fileno=_socket.dup(door))
+        self._clients: set[Client] = set()
+        this_process().close_in_children(self._door)
+        asyncio.get_running_loop().add_reader(self._door.fileno(), self._admit)
+
+    def _admit(self) -> None:
+        numbers = array.array("i")
+        with contextlib.suppress(OSError):
+            flags = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC
+            is_vital, rights, _, _ = self._door.recvmsg(1, socket.CMSG_LEN(numbers.itemsize), flags)
+            for _, _, data in rights:
+                numbers.frombytes(data)
+        for number in numbers:
+            client = Client(self._instance, number, self._clients)
+            if must_refuse(number, vital=is_vital == b"\1"):
+                client.reply(1, Code.CLOSED, CROWDED)
+                client.close()
+
+    def close(self) -> None:
+        """End all connections."""
+        asyncio.get_running_loop().remove_reader(self._door.fileno())
+        self._door.close()
+        for client in list(self._clients):
+            client.close()
+
+
+class Client:
+    """One channel. Its end gives up all its requests."""
+
+    def __init__(self, instance: Instance, number: int, clients: set[Client]) -> None:
+        self._instance, self._number, self._clients = instance, number, clients
+        self._socket = Doorbell(fileno=number)
+        self._input, self._output = bytearray(), bytearray()
+        self._calls: dict[int, Call] = {}  # by their tags
+        self._loop = asyncio.get_running_loop()
+        clients.add(self)
+        this_process().close_in_children(self._socket)
+        self._loop.add_reader(number, self._receive)
+
+    def close(self) -> None:
+        """It may be repeated."""
+        if self in self._clients:
+            self._clients.remove(self)
+            self._loop.remove_reader(self._number)
+            self._loop.remove_writer(self._number)
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)  # a forked child may have a copy
+            self._socket.close()
+            for call in list(self._calls.values()):
+                self._instance.forsake(call)
+
+    def _receive(self) -> None:
+        try:
+            data = self._socket.recv(READ_BYTES, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""
+        self._input += data
+        while len(self._input) >= REQUEST.size:
+            size, kind, tag = REQUEST.unpack_from(self._input)
+            if len(self._input) < (end := REQUEST.size + size):
+                break
+            request = bytes(self._input[REQUEST.size : end])
+            del self._input[:end]
+            self._take(kind, tag, request)
+        if not data:
+            self.close()
+
+    def _take(self, kind: int, tag: int, request: bytes) -> None:
+        wake = partial(self._answer, tag)
+        if kind == GIVE_UP:
+            if (given_up := self._calls.get(tag)) is not None:
+                self._instance.forsake(given_up)
+        elif kind not in {CALL, FENCE} or tag in self._calls:
+            self.close()
+        else:
+            if kind == FENCE or request[:1] in {b"", LEASING}:
+                call = Call(b"", wake, is_read=True, leases=int.from_bytes(request[1:9]))
+            else:
+                call = Call(request, wake, is_read=request.startswith(UNNUMBERED))
+            self._calls[tag] = call
+            self._instance.add(call)
+
+    def _answer(self, tag: int) -> None:
+        call = self._calls.pop(tag)
+        if isinstance(found := call.outcome, bytes):
+            self.reply(tag, OK, found)
+        elif isinstance(found, OutcomeUnknown):
+            self.reply(tag, Code.UNKNOWN)
+        elif isinstance(found, Closed):
+            self.reply(tag, Code.CLOSED)
+        elif isinstance(found, Timeout) and call.is_forsaken:
+            self.reply(tag, Code.GIVEN_UP)
+        else:
+            self.reply(tag, ERROR, framed(found))
+
+    def reply(self, tag: int, code: int, answer: bytes = b"") -> None:
+        """Send a reply, or keep it until the socket takes it."""
+        if self in self._clients:
+            was_idle = not self._output
+            self._output += REPLY.pack(len(answer), code, tag, self._instance.index, 0) + answer
+            if was_idle and not self._send():
+                self._loop.add_writer(self._number, self._send_rest)
+
+    def _send(self) -> bool:
+        """Returns whether nothing is left. The reader notices a connection that has ended."""
+        try:
+            del self._output[: self._socket.send(self._output, socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)]
+        except BlockingIOError:
+            return False
+        except OSError:
+            self._output.clear()
+        return not self._output
+
+    def _send_rest(self) -> None:
+        if self._send():
+            self._loop.remove_writer(self._number)

@@ -1,0 +1,84 @@
+"""Where the processes of a machine meet that share a store in PostgreSQL, and the arguments that they pass on."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from tenure._postgresql.address import Address
+from tenure._postgresql.instance import Terms
+from tenure._shared.directory import SharedDirectory
+from tenure.config import refuse
+from tenure.errors import StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["CopyArguments", "MeetingPlace"]
+
+SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}  # messages hide what has such a name
+FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
+NO_FUNCTION = "a function cannot be passed to the process that holds the copy: give a URL, or open without shared=True"
+
+
+class CopyArguments(NamedTuple):
+    """In place of `MemberArguments`."""
+
+    terms: Terms
+    timeout_s: float
+
+    def plain(self) -> dict[str, Any]:
+        """Return them as data that means the same in any process and working directory."""
+        address, prefixes, pause_s = self.terms
+        if address.parameters is None:
+            raise refuse("shared", NO_FUNCTION)
+        parameters = dict(address.parameters)
+        for name in FILES:
+            if parameters.get(name, "") not in {"", "system"}:
+                parameters[name] = os.path.abspath(parameters[name])  # noqa: PTH100 - a renewal replaces links
+        secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
+        settings = {"name": address.name, "read_mostly": list(prefixes), "failover_pause_s": pause_s}
+        return {"postgresql": parameters, **secrets, **settings, "timeout_s": self.timeout_s}
+
+    @classmethod
+    def from_plain(cls, given: Mapping[str, Any]) -> CopyArguments:
+        """The reverse of `plain`."""
+        parameters = given["postgresql"] | {theirs: given[ours] for theirs, ours in SECRETS.items() if given[ours]}
+        terms = Terms(Address(parameters, given["name"]), tuple(given["read_mostly"]), given["failover_pause_s"])
+        return cls(terms, given["timeout_s"])
+
+    def digest(self) -> str:
+        """Processes share a copy if this is equal. It shows in the keeper's command line, so it covers no password."""
+        given = self.plain()
+        variables = sorted(one for one in os.environ.items() if one[0].startswith("PG") and one[0] != "PGPASSWORD")
+        text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
+        return hashlib.sha256(text.encode()).hexdigest()[:32]
+
+
+class MeetingPlace(SharedDirectory):
+    """A directory that only the process's user can enter."""
+
+    def __init__(self, digest: str) -> None:
+        self._digest = digest
+        super().__init__(private_folder() / digest)
+
+    def reopened(self) -> MeetingPlace:
+        """A worker may run as another user than its parent."""
+        return MeetingPlace(self._digest)
+
+
+def private_folder() -> Path:
+    remedy = "set TMPDIR to a folder that it may use, or open without shared=True"
+    try:
+        folder = Path(tempfile.gettempdir(), f"tenure-{os.geteuid()}")
+        folder.mkdir(0o700, exist_ok=True)
+        found = folder.lstat()
+    except OSError as error:
+        raise StorageError(f"this process has no folder for a socket ({error}): {remedy}", errno=error.errno) from error
+    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o077:
+        raise StorageError(f"{folder} is not a private folder of this user: remove it, or {remedy}", path=str(folder))
+    return folder

@@ -1,0 +1,120 @@
+"""`SharedPostgresStore`: what `tenure.open` returns for a URL of PostgreSQL with `shared=True`."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from tenure._api.backend import Metric, Overview
+from tenure._postgresql.backend import WATCHED_AGE_S, WRITE_PAUSE_S
+from tenure._postgresql.calls import late_error
+from tenure._postgresql.refresher import Refresher
+from tenure._postgresql.store import WithoutMember
+from tenure._process.forks import PerProcess
+from tenure._shared.descriptors import fill_standard_streams
+from tenure._shared.mapped_backend import MappedBackend
+from tenure._shared.postgresql.front import LEASING
+from tenure._shared.postgresql.meeting import CopyArguments, MeetingPlace
+from tenure._shared.socket_backend import Attempts
+from tenure._store.copy_reads import CopyCell
+from tenure.engine._runtime.outcome import Call
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._postgresql.instance import Terms
+    from tenure._store.attached import Reader
+    from tenure._store.reading import View
+
+__all__ = ["SharedPostgresStore"]
+
+ANSWER_S = 0.5
+
+
+class SharedCopyBackend(MappedBackend):
+    """It reads the holder's copy, and has that refreshed as its own reads need it."""
+
+    clock_may_stop = True
+    write_pause_s = WRITE_PAUSE_S
+
+    def __init__(self, arguments: CopyArguments) -> None:
+        self._copy = CopyCell(arguments.terms.prefixes)
+        self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
+        super().__init__(MeetingPlace(arguments.digest()), arguments, cell=self._copy)
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `Backend`."""
+        if (refresher := self._refreshers.if_made()) is not None:
+            refresher.stop()
+        super().close(graceful=graceful, timeout=timeout)
+
+    def late_error(self, call: Call, diagnosis: str, *, is_in_doubt: bool) -> TenureError:
+        """See `SocketBackend`."""
+        return late_error(diagnosis, is_sent=is_in_doubt)
+
+    async def _refresh(self, leases: int, timeout_s: float) -> None:
+        await Attempts(self, Call.READ, timeout_s).run_async(LEASING + leases.to_bytes(8))
+
+    def fence(self, deadline: float | None) -> Reader | None:
+        """See `Backend`."""
+        self.attach()
+        self._refreshers.get().notice()
+        return super().fence(deadline)
+
+    async def fence_async(self, deadline: float | None) -> Reader | None:
+        """See `Backend`."""
+        self.attach()
+        self._refreshers.get().notice()
+        return await super().fence_async(deadline)
+
+    def leased_view(self, prefix: bytes) -> View | None:
+        """See `Backend`. The holder may change at any moment, so the lease must be that of this very view."""
+        view = self.view()
+        return view if self._copy.covers(prefix) and self._copy.reader is view else None
+
+    def watched_view(self) -> Reader | None:
+        """See `Backend`."""
+        self._copy.use.accept(WATCHED_AGE_S)
+        self._refreshers.get().notice()
+        return super().watched_view()
+
+    def notices(self) -> dict[str, str]:
+        """Only members have them."""
+        return {}
+
+    def state_hash(self) -> int:
+        """See `count`."""
+        self.fence(None)
+        return super().state_hash()
+
+    def metrics(self) -> Sequence[Metric]:
+        """See `Backend`."""
+        with contextlib.suppress(TenureError):  # the copy is moving to another process
+            return [Metric(*one) for one in self.ask_holder("metrics", timeout=ANSWER_S)]
+        return ()
+
+    def overview(self) -> Overview:
+        """See `Backend`."""
+        try:
+            headline, facts, needs_attention = self.ask_holder("overview", timeout=4 * ANSWER_S)
+        except TenureError as error:
+            return Overview("The copy is moving to another process", [("Cause", str(error))], needs_attention=True)
+        holder = ("Copy", f"shared, and held by process {self._link.handshake['pid']} of this machine")
+        return Overview(headline, [*facts, holder], needs_attention)
+
+
+class SharedPostgresStore(WithoutMember):
+    """A store whose copy is in some process of this machine. It survives forks."""
+
+    _backend: SharedCopyBackend
+
+    def __init__(self, terms: Terms, timeout_s: float) -> None:
+        fill_standard_streams()
+        self._address = terms.address
+        self._own(SharedCopyBackend(CopyArguments(terms, timeout_s)))
+
+    @property
+    def holder_pid(self) -> int:
+        """The id of the process that holds the copy now."""
+        return int(self._backend.attachment(None).handshake["pid"])

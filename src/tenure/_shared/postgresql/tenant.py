@@ -1,0 +1,111 @@
+"""`CopyTenant`: the instance that a holder runs for all processes of its machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from tenure._postgresql import report
+from tenure._postgresql.asking import CLOSING_S, ask, await_first_copy, end
+from tenure._postgresql.calls import MAX_REQUEST_BYTES, MAX_VALUE_BYTES
+from tenure._postgresql.instance import Instance
+from tenure._process.background import Overdue, background
+from tenure._shared.postgresql.front import Front
+from tenure._shared.postgresql.meeting import CopyArguments
+from tenure._shared.tenants import LAST_WORD_S, exporter_of
+from tenure._store.machine import KeyValueMachine
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["CopyTenant"]
+
+TEND_S = 1.0  # between two searches for processes that have gone
+
+
+class CopyTenant:
+    """See `Tenant`."""
+
+    def __init__(self, arguments: Mapping[str, Any], door: int) -> None:
+        terms, self._timeout_s = CopyArguments.from_plain(arguments)
+        self.machine = KeyValueMachine()
+        self.exporter, self.not_exported = exporter_of(self.machine)
+        self._instance = Instance(terms, self.machine)
+        self._serving: asyncio.Task[None] | None = None
+        self._is_closed = False
+        try:
+            background().run(lambda: self._begin(door))
+            await_first_copy(self._instance)
+        except BaseException:
+            self.close(graceful=False)
+            raise
+
+    async def _begin(self, door: int) -> None:
+        if self.exporter is not None:
+            self.exporter.begin()
+            self._instance.on_change = self._tend
+        self._serving = background().spawn(self._serve(Front(self._instance, door)))
+        await asyncio.sleep(0)  # a task that is cancelled before it has begun would skip its `finally`
+
+    def _tend(self) -> None:
+        if self.exporter is not None:
+            self.exporter.tend(self._instance.index)
+
+    async def _serve(self, front: Front) -> None:
+        try:
+            while True:
+                await asyncio.sleep(TEND_S)
+                self._tend()
+        finally:
+            front.close()
+            self._instance.on_change = None
+            if self.exporter is not None:
+                self.exporter.end()
+
+    async def _end(self) -> None:
+        if self._serving is not None:
+            self._serving.cancel()
+            await asyncio.wait([self._serving])
+
+    def introduction(self) -> dict[str, Any]:
+        """See `Tenant`."""
+        return {
+            "call_timeout_s": self._timeout_s,
+            "shutdown_timeout_s": CLOSING_S,
+            "max_unit_bytes": MAX_VALUE_BYTES,
+            "max_frame_bytes": MAX_REQUEST_BYTES,
+            "freshness_place": self._instance.copy.shown.freshness_place,
+        }
+
+    def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        """See `Tenant`. Only plain data can pass between processes."""
+        if name == "obstacle":
+            return self._instance.diagnosis()
+        if name == "metrics":
+            return [tuple(one) for one in report.metrics_of(self._instance)]
+        return tuple(report.overview_of(self._instance)) if name == "overview" else NotImplemented
+
+    def end_session(self, last_word: bytes) -> None:
+        """See `Tenant`."""
+        if self._instance.trouble is None:
+            ask(self._instance, last_word, LAST_WORD_S, is_read=False)
+
+    def failure(self) -> None:
+        """An instance heals by itself."""
+
+    def expect_end(self) -> None:
+        """An instance leads nothing."""
+
+    def close_endpoints(self) -> None:
+        """It has none."""
+
+    def close(self, *, graceful: bool, timeout: float | None = None) -> None:
+        """See `Tenant`."""
+        if not self._is_closed:
+            self._is_closed = True
+            try:
+                end(self._instance, (CLOSING_S if timeout is None else timeout) if graceful else 0)
+            finally:
+                with contextlib.suppress(Overdue, RuntimeError):
+                    background().run(self._end, 1.0)

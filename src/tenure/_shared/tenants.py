@@ -1,0 +1,185 @@
+"""`Tenant`: what a holder runs for the attached processes. `MemberTenant` is a member of a group."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from typing import TYPE_CHECKING, Any, Protocol, cast
+
+from tenure._host.exporter import Exporter
+from tenure._host.local_front import LocalFrontEnd
+from tenure.engine._arguments import MemberArguments
+from tenure.engine._opening import open_engine
+from tenure.engine._runtime.passing_failures import Reopening, passing_failure
+from tenure.engine.protocol import Status
+from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+    from tenure._store.machine import KeyValueMachine
+    from tenure.admin.report import MemberReport
+    from tenure.engine._network.front_ends import HostFacts
+    from tenure.engine.native import NativeEngine
+
+__all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "LAST_WORD_S", "MemberTenant", "Tenant", "exporter_of"]
+
+# What attached processes may use of the engine.
+ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
+ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
+ENGINE_CHANGES = {
+    "add_learner",
+    "add_voter",
+    "change_members",
+    "demote",
+    "promote",
+    "remove",
+    "replace",
+    "transfer_leadership",
+}
+
+RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
+RETRY_S = 0.02
+LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
+
+
+class Tenant(Protocol):
+    """It serves the channels that come through the holder's door, from its construction until `close`. Any thread.
+
+    Attributes:
+        exporter: shares its store's memory, if that is possible.
+        not_exported: why it is not.
+    """
+
+    machine: KeyValueMachine
+    exporter: Exporter | None
+    not_exported: str
+
+    def introduction(self) -> dict[str, Any]:
+        """Return its part of the handshake."""
+
+    def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        """Answer a call of an attached process. `NotImplemented`: it knows no such call."""
+
+    def end_session(self, last_word: bytes) -> None:
+        """Send the last request of a process that has left."""
+
+    def failure(self) -> str | None:
+        """Return the cause, if it has failed and should be opened again now."""
+
+    def expect_end(self) -> None:
+        """Its service is being stopped."""
+
+    def close_endpoints(self) -> None:
+        """Free its ports for a successor."""
+
+    def close(self, *, graceful: bool, timeout: float | None = None) -> None:
+        """It may be repeated."""
+
+
+def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
+    """Return a tenant's `exporter` and `not_exported`."""
+    try:
+        return Exporter(machine), "the member is not running"
+    except OSError as error:
+        return None, f"the holder cannot share it: {error}"
+
+
+class MemberTenant:
+    """See `Tenant`."""
+
+    def __init__(self, directory: Path, arguments: Mapping[str, Any], door: int) -> None:
+        given = MemberArguments.from_plain(arguments)
+        self.exporter: Exporter | None = None
+        self.not_exported = "the member is not running"
+        self.engine = self._open(directory, given, door)
+        self.machine = cast("KeyValueMachine", self.engine.state_machine)
+        self._report: MemberReport | None = None
+        self._reopening = Reopening()
+        self._endpoints = contextlib.ExitStack()
+        try:
+            if given.admin is not None:
+                from tenure.admin.embedded import start_admin
+                from tenure.coordinator.coordinator import Coordinator
+
+                self._endpoints.enter_context(start_admin(self.engine, Coordinator(self.engine), given))
+        except BaseException:
+            self.engine.close(graceful=False)
+            raise
+
+    def _open(self, directory: Path, arguments: MemberArguments, door: int) -> NativeEngine:
+        deadline = time.monotonic() + RELEASE_S
+        while True:
+            try:
+                return open_engine(directory, arguments, [lambda _: LocalFrontEnd(door), self._export])
+            except DirectoryLocked:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(RETRY_S)
+
+    def _export(self, facts: HostFacts) -> Exporter | None:
+        self.exporter, self.not_exported = exporter_of(cast("KeyValueMachine", facts.state_machine))
+        return self.exporter
+
+    def introduction(self) -> dict[str, Any]:
+        """See `Tenant`."""
+        config = self.engine.config
+        return {
+            "call_timeout_s": config.call_timeout_s,
+            "shutdown_timeout_s": config.shutdown_timeout_s,
+            "max_unit_bytes": config.options()["max_unit_bytes"],
+            "max_frame_bytes": config.max_frame_bytes,
+        }
+
+    def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        """See `Tenant`."""
+        if name == "obstacle":
+            return self.engine._calls.diagnosis()
+        if name == "report":
+            return self._member_report()
+        if name in ENGINE_VALUES:
+            return getattr(self.engine, name)
+        if name not in ENGINE_QUERIES | ENGINE_CHANGES:
+            return NotImplemented
+        try:
+            result = getattr(self.engine, name)(*arguments, **named)
+        except (TypeError, ValueError, AttributeError) as error:
+            raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
+        return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
+
+    def _member_report(self) -> dict[str, Any]:
+        """For the collectors of attached processes."""
+        from tenure.admin.embedded import report_of
+        from tenure.coordinator.coordinator import Coordinator
+
+        self._report = self._report or report_of(self.engine, Coordinator(self.engine))
+        return self._report.status()
+
+    def end_session(self, last_word: bytes) -> None:
+        """See `Tenant`."""
+        if self.engine.leader is not None:
+            self.engine.propose(last_word, timeout=LAST_WORD_S)
+
+    def failure(self) -> str | None:
+        """See `Tenant`."""
+        cause = passing_failure(self.engine)
+        return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
+
+    def expect_end(self) -> None:
+        """Hand leadership over."""
+        with contextlib.suppress(TenureError):  # it does not lead, or no other member can
+            if len(self.engine.configuration().voters) > 1:
+                self.engine.transfer_leadership()
+
+    def close_endpoints(self) -> None:
+        """See `Tenant`."""
+        self._endpoints.close()
+
+    def close(self, *, graceful: bool, timeout: float | None = None) -> None:
+        """See `Tenant`."""
+        try:
+            self.close_endpoints()
+        finally:
+            self.engine.close(graceful=graceful, timeout=timeout)

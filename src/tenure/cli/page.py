@@ -1,0 +1,39 @@
+"""`tenure page`: serves the admin page for any store, until it is stopped."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from typing import TYPE_CHECKING
+
+import click
+
+from tenure.cli.admin_options import read_token, token_option
+from tenure.cli.store_options import with_store
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tenure.store import Store
+
+__all__ = ["page"]
+
+
+@click.command("page")
+@click.option(
+    "--port", type=click.IntRange(0, 65535), default=7111, show_default=True, help="On 127.0.0.1; 0 takes a free one."
+)
+@token_option
+@with_store
+def page(store: Store, _timeout_s: float, *, port: int, token_file: Path | None) -> None:
+    """Serve the page of a store, with /metrics and /health, to this machine."""
+    from tenure.admin.serving import serve
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with (
+        serve(store, f"127.0.0.1:{port}", token=read_token(token_file)) as server,
+        contextlib.suppress(KeyboardInterrupt),
+    ):
+        click.echo(f"http://127.0.0.1:{server.port}/")
+        while True:
+            signal.pause()

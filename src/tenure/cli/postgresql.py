@@ -1,0 +1,78 @@
+"""`tenure postgresql`: what only an operator does for a store in PostgreSQL. Also its part of `tenure status`."""
+
+from __future__ import annotations
+
+import sys
+
+import click
+
+from tenure._urls import PostgresqlUrl
+from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json
+from tenure.cli.store_options import database, located
+
+__all__ = ["database_url", "postgresql", "show_status"]
+
+
+def database_url(url: str | None) -> PostgresqlUrl:
+    """Interpret `--url`, or else `TENURE_URL`."""
+    if not isinstance(location := located(url), PostgresqlUrl):
+        raise click.BadParameter("it must begin with postgresql://", param_hint="--url")
+    return location
+
+
+@click.group("postgresql")
+def postgresql() -> None:
+    """Prepare or upgrade a store in PostgreSQL."""
+
+
+@postgresql.command("schema")
+@click.option("--name", default="default", show_default=True, help="The name of the store.")
+@click.option("--role", metavar="ROLE", help="Also grant this role all that instances need.")
+def schema(name: str, role: str | None) -> None:
+    """Print the SQL that creates a store, for instances whose role may not create a schema."""
+
+    def script() -> str:
+        from tenure._postgresql.tables import script
+
+        return script(name, role)
+
+    click.echo(ask(script, as_json=False), nl=False)
+
+
+@postgresql.command("upgrade")
+@click.option("--url", metavar="URL", help="The store. [default: $TENURE_URL]")
+def upgrade(url: str | None) -> None:
+    """Allow all kinds of changes that this release knows. Instances of earlier releases stop when they meet one."""
+    location = database_url(url)
+
+    def raise_kinds() -> tuple[int, int]:
+        with database(location, 10.0) as store:
+            return store._backend.allow_all_kinds()
+
+    before, after = ask(raise_kinds, as_json=False)
+    click.echo(f"the store's level {'is already' if before == after else f'has risen from {before} to'} {after}")
+
+
+def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> None:
+    """Print what a new instance finds. The exit code is 0 if the store answers within the timeout."""
+    from tenure._observation.store_report import StoreReport
+    from tenure.admin.sentences import job_lines, problem_lines
+
+    with ask(lambda: database(location, timeout_s), as_json=as_json) as store:
+        store.is_ready(timeout=timeout_s)
+        report, overview = StoreReport(store).status(shows_names=True), store._backend.overview()
+    facts = [(label, text) for label, text in overview.facts if label != "This instance"]
+    if as_json:
+        echo_json(report | {"headline": overview.headline, "facts": dict(facts)})
+    else:
+        facts += [
+            (label, f"{report[field]:,}")
+            for label, field in (("Keys", "keys"), ("Locks", "locks_held"))
+            if not report["error"]
+        ]
+        click.echo(report["error"] or overview.headline)
+        for label, text in facts:
+            click.echo(f"  {label:<10}{text}")
+        for line in (*job_lines([report]), *problem_lines([report])):
+            click.echo(line)
+    sys.exit(EXIT_REFUSED if report["error"] else 0)

@@ -1,0 +1,108 @@
+"""Backups of a store in PostgreSQL, and restores into one. The files are those of members."""
+
+from __future__ import annotations
+
+import datetime
+import secrets
+import tempfile
+import time
+import zipfile
+from pathlib import Path
+from typing import IO, TYPE_CHECKING
+
+from tenure._postgresql.calls import MAX_VALUE_BYTES, new_id
+from tenure._postgresql.rows import Row
+from tenure._postgresql.store import PostgresStore
+from tenure._postgresql.tables import Snapshot, Tables
+from tenure._postgresql.troubles import Trouble
+from tenure._process.background import background
+from tenure._storage import records
+from tenure._storage.snapshot_file import SnapshotFolder
+from tenure._store.driver import Driver
+from tenure._store.machine import KeyValueMachine
+from tenure._version import __version__
+from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
+from tenure.migration.backup import Manifest, add_manifest, new_archive, snapshot_name, verify
+from tenure.migration.report import MigrationError
+from tenure.migration.unfinished import is_unfinished
+
+if TYPE_CHECKING:
+    from tenure._postgresql.address import Address
+    from tenure._postgresql.instance import Terms
+    from tenure._store.pieces import Pieces
+
+__all__ = ["restore", "write_backup"]
+
+INDEX = TERM = 1  # at which the log of restored members begins
+TAKEN = "23505"  # unique_violation
+IN_USE = "{} has been used already: restore under another name, or stop its instances and drop the schema {}"
+
+
+def write_backup(terms: Terms, output: IO[bytes], timeout_s: float) -> None:
+    """Write an archive with every write that was acknowledged before."""
+    taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+    with PostgresStore(terms, timeout_s) as store, tempfile.TemporaryDirectory() as folder:
+        is_import = is_unfinished(store._backend.fence(None))
+        instance = store._backend.instance
+
+        async def dump() -> Pieces:
+            return instance.copy.shown.dump(INDEX)
+
+        snapshots = SnapshotFolder(folder, cluster_uuid(UNNAMED).bytes, sync=False)
+        snapshots.write(0, records.Snapshot(INDEX, TERM, (1,)), background().run(dump))
+        with new_archive(output) as archive:
+            archive.write(Path(folder, name := snapshot_name(0, INDEX, TERM)), name)
+            add_manifest(
+                archive, Manifest(secrets.token_hex(16), UNNAMED, taken, __version__, [(INDEX, TERM)], is_import)
+            )
+
+
+def restore(path: Path, address: Address) -> Manifest:
+    """Fill a store that no instance has used. It has either all of the backup afterwards, or nothing."""
+    with path.open("rb") as file:
+        manifest = verify(file, str(path))
+        driver = loaded(file, manifest)
+    try:
+        background().run(lambda: fill(Tables(address), driver, IN_USE.format(address, address.schema)))
+    except Trouble as trouble:
+        raise MigrationError(f"{address}: {trouble}") from None
+    return manifest
+
+
+def loaded(file: IO[bytes], manifest: Manifest) -> Driver:
+    if len(manifest.snapshots) > 1:
+        raise MigrationError(f"the backup has {len(manifest.snapshots)} groups, but a store in PostgreSQL is one")
+    driver = Driver(KeyValueMachine(), MAX_VALUE_BYTES)
+    with tempfile.TemporaryDirectory() as folder, zipfile.ZipFile(file) as archive:
+        archive.extract(snapshot_name(0, *manifest.snapshots[0]), folder)
+        _, dump = SnapshotFolder(folder, cluster_uuid(manifest.cluster).bytes).read(0, *manifest.snapshots[0])
+    try:
+        loading = driver.loading()
+        loading.feed(dump)
+        driver.adopt(loading)
+    except ValueError:
+        raise MigrationError("the backup is of a state machine of your own, or of a newer tenure") from None
+    return driver
+
+
+async def fill(tables: Tables, driver: Driver, in_use: str) -> None:
+    try:
+        await tables.connect()
+        if not await tables.exist():
+            await tables.create()
+        if (await tables.size())[0] > 1 or (await tables.newest_snapshot()).number:
+            raise MigrationError(in_use)
+        # The date is the database's clock from now on, so the time since the backup counts for TTLs.
+        clock_ms = await tables.clock_ms()
+        time_ms = max(driver.time_ms, clock_ms - driver.offset_ms)
+        summary = Row(time_ms, clock_ms - time_ms, clock_ms - time.time_ns() // 1_000_000)
+        snapshot = Snapshot(1, secrets.token_bytes(16), new_id(), 0, summary.encode())
+        for piece in driver.dump(driver.version):
+            snapshot = await tables.add_piece(snapshot, piece)
+        await tables.begin_with(snapshot)
+    except Trouble as trouble:
+        if trouble.state == TAKEN:
+            raise MigrationError(in_use) from None
+        raise
+    finally:
+        tables.disconnect()
