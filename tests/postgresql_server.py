@@ -96,7 +96,7 @@ class Server:
         self._settings = SETTINGS | settings
         self.process = None
         if source is None:
-            run(programs() / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "--no-sync")
+            run(programs() / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
             (self.data / "pg_hba.conf").write_text(ACCESS)
         else:
             address = ("-h", "127.0.0.1", "-p", via or source.port, "-U", "postgres")
@@ -133,7 +133,7 @@ class Server:
 
         with psycopg.connect(url_of(self.port, "postgres", database), autocommit=True) as connection:
             cursor = connection.execute(text, values or None)
-            return cursor.fetchall() if cursor.description else None
+            return cursor.fetchall() if cursor.description is not None else None
 
     def tool(self, name, *arguments):
         """Run a client such as `pg_dump` on the database."""

@@ -61,13 +61,13 @@ class Author:
         """Offer the first row of an epoch."""
         ledger, row = self._begin()
         row.epoch = next_epoch(
-            self._copy, server, self._time.clock_ms(), row.time_ms + pause_ms + self._time.grace_ms * bool(pause_ms)
+            self._copy, server, self._time.clock_ms(), row.time_ms + pause_ms + self._time.grace_ms(0) * bool(pause_ms)
         )
         if ledger.epoch.version or self._copy.has_gone_back:
             row.prefixes[EVERY_KEY] = Prefix(State.CLOSING, LEASE_MS)
         if not ledger.kinds:
             row.kinds = KINDS
-        return self._offer(ledger, row)
+        return self._offer(ledger, row, 0)
 
     def read(self, call: Call) -> None:
         """Answer a read that is fenced. One that would remove an expired key becomes a write."""
@@ -87,7 +87,7 @@ class Author:
     def offer(self, own: list[Call]) -> Offer | None:
         """Return what to send for these writes, if anything. It also sets when each needs the next statement."""
         now = now_s()
-        tends = now < self._heard_at + JUST_NOW_S
+        tends = now < self._heard_at + JUST_NOW_S or self._upkeep.is_snapshot_missing
         if not own and not tends:
             return None
         if self._is_crowded and any(call.due_at <= now for call in own):
@@ -107,16 +107,16 @@ class Author:
         row.attempt = self._upkeep.attempt_for(ledger, self._copy.driver, row.time_ms)
         answered = [request for request in row.answers if is_known.get(request, True)]
         heeded = draft.heeded - self._looked_at
-        return self._offer(ledger, row)._replace(answered=answered, topics=draft.topics, heeded=heeded, posts=sent)
+        return self._offer(ledger, row, draft.size)._replace(answered=answered, topics=draft.topics, heeded=heeded, posts=sent)
 
     def _begin(self) -> tuple[Ledger, Row]:
         ledger, time = self._copy.ledger, self._time
         assert ledger is not None
         return ledger, Row(max(ledger.last.time_ms, time.clock_ms() - time.skew_ms), time.skew_ms, time.ahead_ms)
 
-    def _offer(self, ledger: Ledger, row: Row) -> Offer:
+    def _offer(self, ledger: Ledger, row: Row, size: int) -> Offer:
         body, from_ms = row.encode(), row.time_ms + row.skew_ms
-        return Offer(body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms, carried=row.answers)
+        return Offer(body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms(size), carried=row.answers)
 
     def _post_of(self, call: Call, ledger: Ledger, now_ms: int) -> Post:
         call.arrived_ms = min(call.arrived_ms, now_ms - math.ceil((now_s() - call.began) * 1000))
@@ -127,7 +127,8 @@ class Author:
         if own and self._posts:
             others = {post.id: post for post in self._posts if copy.may_evaluate(post, now_ms)}
             posts = sorted([*others.values(), *posts], key=ARRIVAL)
-        draft = Draft(copy, row, self._time.grace_ms)
+        size = sum([len(post.request) for post in posts])
+        draft = Draft(copy, row, size, self._time.grace_ms(size))
         is_writing = any(self._calls.writes[request].waits_since == math.inf for request in own)
         collects = copy.driver.due_ms <= now_ms - (0 if is_writing else OVERDUE_MS)
         offset_ms = row.skew_ms if self._is_date_wrong(ledger, now_ms) else None

@@ -22,7 +22,7 @@ SLACK_MS, MAX_SLACK_MS = 250, 5000
 STEP_MS = 250  # a step of the database's clock up to this size passes unnoticed
 RECENT_MS = 1000  # over a longer time, a drifting lease clock could hide a step
 BLURRED_MS = 100  # a reply that took this much longer than usual says little about the clock
-MAX_BLURRED = 2  # such replies in a row that are ignored
+BYTES_PER_MS = 2000  # a large row gets more slack, for its way
 CAUTION = 0.999  # so that a slightly fast clock puts no row ahead of the database
 
 
@@ -53,7 +53,6 @@ class GroupTime:
         self._clock_ms = 0  # the database's last reading
         self._arrived = Instant(0, 0)  # of that reading
         self._round_trips: collections.deque[int] = collections.deque(maxlen=8)
-        self._blurred = 0
         self._doublings = 0
 
     def forget(self) -> None:
@@ -71,10 +70,9 @@ class GroupTime:
         if last.skew_ms != self._logged_skew_ms:
             self.is_known = self.is_known and last.skew_ms == self.skew_ms
             self.skew_ms = self._logged_skew_ms = last.skew_ms
-        if is_blurred and self._blurred < MAX_BLURRED:
-            self._blurred += 1
+        if is_blurred:  # if all replies stay so slow, that soon is usual
             return
-        if (step_ms := self._step_ms(clock_ms, sent, last)) > STEP_MS + self._travel_ms() and last.time_ms:
+        if (step_ms := self._step_ms(clock_ms, sent, last)) > self._unnoticed_ms() and last.time_ms:
             self.skew_ms += step_ms
             if step_ms > RECENT_MS:
                 text = (
@@ -82,7 +80,7 @@ class GroupTime:
                 )
                 problems.log(logger, logging.WARNING, text, step_ms / 1000)
         self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # the group's time never goes back
-        self._clock_ms, self._arrived, self._blurred, self.is_known = clock_ms, arrived, 0, True
+        self._clock_ms, self._arrived, self.is_known = clock_ms, arrived, True
 
     def _step_ms(self, clock_ms: int, sent: Instant, last: Row) -> int:
         """By how much the database's clock may have moved further than this machine's clocks."""
@@ -95,6 +93,9 @@ class GroupTime:
 
     def _travel_ms(self) -> int:
         return 2 * min(self._round_trips)
+
+    def _unnoticed_ms(self) -> int:
+        return STEP_MS + 2 * self._travel_ms()
 
     def clock_ms(self) -> int:
         """The database's clock now."""
@@ -111,15 +112,13 @@ class GroupTime:
         """The group's time minus the lease clock."""
         return (self._clock_ms - self.skew_ms) * 1_000_000 - self._arrived.lease_ns
 
-    @property
-    def slack_ms(self) -> int:
-        """By how much the next row's time may lag the database's clock."""
-        return min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS)
+    def slack_ms(self, size: int) -> int:
+        """By how much a row's time may lag the database's clock, if its requests have this size."""
+        return min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS) + size // BYTES_PER_MS
 
-    @property
-    def grace_ms(self) -> int:
+    def grace_ms(self, size: int) -> int:
         """By how much a lock must last longer, for that lag and for a step that passes unnoticed."""
-        return self.slack_ms + STEP_MS + self._travel_ms()
+        return self.slack_ms(size) + self._unnoticed_ms()
 
     def note_append(self, *, was_in_time: bool) -> None:
         """Adjust the slack."""

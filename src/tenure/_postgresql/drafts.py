@@ -38,15 +38,16 @@ class Draft:
     """Fills a row. A request that is neither answered nor waits did not fit.
 
     Attributes:
+        size: of all its requests.
         waiting: the topic of each request that waits for a lock, by its id.
         held: for how many seconds each request waits that would write below a prefix that is not open.
         topics: the locks that the requests concern.
         heeded: those that the row takes or frees, so that their waiters come first.
     """
 
-    def __init__(self, copy: Copy, row: Row, grace_ms: int) -> None:
+    def __init__(self, copy: Copy, row: Row, size: int, grace_ms: int) -> None:
         assert copy.ledger is not None
-        self.row = row
+        self.row, self.size = row, size
         self.waiting: dict[int, int] = {}
         self.held: dict[int, float] = {}
         self.topics: set[int] = set()

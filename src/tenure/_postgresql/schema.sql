@@ -112,7 +112,7 @@ BEGIN
             RETURN 'none  ' || tail;
         END IF;
     END IF;
-    IF new_posts <> '' AND (fate IN ('beaten', 'mistimed') OR new_posts !~ '^0 ') THEN
+    IF new_posts <> '' AND (fate IN ('beaten', 'mistimed') OR NOT starts_with(new_posts, '0 ')) THEN
         INSERT INTO {schema}.posts SELECT p[1]::bigint, now_ms + 1500, p[2]::bigint, author, p[3]::bigint, p[4]
           FROM unnest(string_to_array(new_posts, ',')) AS one, string_to_array(one, ' ') AS p
          WHERE p[1] <> '0' OR fate IN ('beaten', 'mistimed');

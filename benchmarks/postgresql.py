@@ -1,0 +1,317 @@
+"""A store in PostgreSQL, beside psycopg on the same server. Run `python benchmarks/postgresql.py [PART ...]`.
+
+It starts a server of its own, behind a relay that makes a round trip last 1 ms. A figure is compared with its reference
+in turns, within one run. The parts are the keys of `PARTS`; without an argument, all of them run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import timeit
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import median
+from typing import TYPE_CHECKING, Any
+
+import options
+import psycopg
+from attached import report
+from fence import interleaved
+
+import tenure
+from tenure._bench.processes import Remote, close_all
+
+sys.path.insert(0, str(ROOT := Path(__file__).resolve().parents[1]))  # the servers are those of the tests
+from tests.ports import free_port
+from tests.postgresql_server import Server, new_name, url_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+QUICK = "--quick" in sys.argv
+TURNS = 3 if QUICK else 41
+LOAD_S = 0.3 if QUICK else 5.0
+CROWD = 6 if QUICK else 300
+ONE_WAY_S = 0.0004  # the relay adds the rest
+
+
+@dataclasses.dataclass
+class Flags:
+    is_new: bool = False
+
+
+class Instances:
+    """A process with several instances."""
+
+    def __init__(self, url: str, count: int) -> None:
+        logging.disable(logging.WARNING)
+        self.stores = [tenure.open(url, read_mostly=["flags/"]) for _ in range(count)]
+
+    def statements(self) -> int:
+        return sum(store._backend.instance.tables.statements for store in self.stores)
+
+    def count_for(self, seconds: float) -> int:
+        return repeat_for([lambda store=store: store.increment("count") for store in self.stores], seconds)
+
+    def keep_reading(self) -> None:
+        in_thread(lambda: [store.get("flags/a", timeout=60) for store in self.stores], 0.2)
+
+    def serve(self) -> None:
+        """Each instance reads flags, counts a limit, stands for one role and declares one schedule."""
+
+        async def stand(store: Any) -> None:
+            async with store.aio.elected("chief"):
+                await asyncio.sleep(3600)
+
+        async def stand_all() -> None:
+            await asyncio.gather(*map(stand, self.stores))
+
+        def request() -> None:
+            for store, flags in zip(self.stores, all_flags, strict=True):
+                with contextlib.suppress(tenure.TenureError):
+                    store.limit("requests", 10_000_000 + flags.is_new, per=60)
+
+        all_flags = [store.settings("flags/", Flags) for store in self.stores]
+        for store in self.stores:
+            store.every(10, name="report")(lambda: None)
+        in_thread(lambda: asyncio.run(stand_all()), 0)
+        in_thread(request, 0.5)
+
+    def close(self) -> None:
+        os._exit(0)  # its threads go on for ever
+
+
+class Updaters:
+    """A process with several connections."""
+
+    def __init__(self, url: str, count: int) -> None:
+        self.connections = [psycopg.connect(url, autocommit=True) for _ in range(count)]
+
+    def count_for(self, seconds: float) -> int:
+        return repeat_for([lambda one=one: update(one) for one in self.connections], seconds)
+
+    def close(self) -> None:
+        for one in self.connections:
+            one.close()
+
+
+def in_thread(step: Callable[[], object], pause_s: float) -> None:
+    def repeat() -> None:
+        while True:
+            step()
+            time.sleep(pause_s)
+
+    threading.Thread(target=repeat, daemon=True).start()
+
+
+def repeat_for(steps: list[Callable[[], object]], seconds: float) -> int:
+    def repeat(step: Callable[[], object]) -> int:
+        count = 0
+        while time.monotonic() < end:
+            step()
+            count += 1
+        return count
+
+    end = time.monotonic() + seconds
+    with ThreadPoolExecutor(len(steps)) as pool:
+        return sum(pool.map(repeat, steps))
+
+
+def update(connection: psycopg.Connection) -> object:
+    return connection.execute("UPDATE plain SET count = count + 1 WHERE key = %s RETURNING count", ["a"]).fetchone()
+
+
+def each_s(step: Callable[[], object], count: int) -> Callable[[], float]:
+    return lambda: median(timeit.repeat(step, number=1, repeat=count))
+
+
+@contextlib.contextmanager
+def processes(kind: type, url: str, *counts: int) -> Iterator[list[Remote]]:
+    started = [Remote(kind, url, count) for count in counts]
+    try:
+        yield started
+    finally:
+        close_all(started)
+
+
+def together(remotes: list[Remote], name: str, *arguments: object) -> list[Any]:
+    with ThreadPoolExecutor(len(remotes)) as pool:
+        return list(pool.map(lambda one: one.call(name, *arguments), remotes))
+
+
+def named(url: str) -> str:
+    return f"{url}&name={new_name()}"
+
+
+def reads(server: Server, url: str) -> None:
+    with tempfile.TemporaryDirectory() as folder, tenure.open(folder) as leader, tenure.open(named(url), read_mostly=["flags/"]) as store:
+        for one in (leader, store):
+            one.set_many({f"flags/{number}": b"true" for number in range(1000)})
+        while store.get("flags/1") and store._backend.leased_view(b"flags/") is None:
+            time.sleep(0.05)
+
+        def ns(on: Any, arguments: str) -> Callable[[], float]:
+            return lambda: median(timeit.repeat(f"get('flags/1'{arguments})", globals={"get": on.get}, number=200, repeat=20)) * 5e6
+
+        found = interleaved({"leader": ns(leader, ""), "leased": ns(store, ""), "aged": ns(store, ", max_age=1")}, 5 * TURNS)
+        for name, label in (("aged", "read with max_age"), ("leased", "read under a prefix lease")):
+            report(label, found[name] / found["leader"], "times", 1.3, f"{found[name]:.0f} ns, on a leader {found['leader']:.0f} ns")
+
+
+def calls(server: Server, url: str) -> None:
+    with tenure.open(named(url)) as store, psycopg.connect(url, autocommit=True) as connection:
+        steps = {
+            "get": lambda: store.get("count"),
+            "SELECT": lambda: connection.execute("SELECT count FROM plain WHERE key = %s", ["a"]).fetchone(),
+            "increment": lambda: store.increment("count"),
+            "UPDATE": lambda: update(connection),
+        }
+        found = interleaved({name: each_s(step, 20) for name, step in steps.items()}, TURNS)
+        for ours, theirs in (("get", "SELECT"), ("increment", "UPDATE")):
+            detail = f"{found[ours] * 1e3:.2f} ms against {found[theirs] * 1e3:.2f} ms"
+            report(f"{ours} against {theirs}", found[ours] / found[theirs], "times", 1.4, detail)
+
+
+def contention(server: Server, url: str) -> None:
+    server.set("commit_siblings", 0)
+    server.set("commit_delay", 2000)
+    with processes(Instances, named(url), 8, 8) as ours, processes(Updaters, url, 8, 8) as theirs:
+        sides = {"ours": ours, "theirs": theirs}
+        rates = interleaved({name: lambda side=side: sum(together(side, "count_for", LOAD_S / 2)) * 2 / LOAD_S for name, side in sides.items()}, 3)
+    detail = f"{rates['ours']:.0f} increments a second against {rates['theirs']:.0f}"
+    report("time per write, 16 on one counter", rates["theirs"] / rates["ours"], "times", 1 / 1.5, detail)
+    for count in (2, 8) if QUICK else (4, 16, 64):
+        with processes(Instances, named(url), count // 2, count // 2) as ours:
+            before, writes = sum(together(ours, "statements")), sum(together(ours, "count_for", LOAD_S))
+            statements = sum(together(ours, "statements")) - before
+        report(f"statements per write, {count} instances", statements / writes, "", 3, f"{writes / LOAD_S:.0f} writes a second")
+    server.set("commit_delay", 0)
+
+
+def prefixes(server: Server, url: str) -> None:
+    def first_write_s(readers: int) -> float:
+        with processes(Instances, place := named(server.url), *[readers // 3] * 3) as three, tenure.open(place) as store:
+            together(three, "keep_reading")
+            times = []
+            for _ in range(1 if QUICK else 5):
+                while not store.get("other") and "1 leased" not in dict(store._backend.overview().facts)["Prefixes"]:
+                    time.sleep(0.1)
+                os.kill(three[0].pid, signal.SIGSTOP)
+                times.append(timeit.timeit(lambda: store.set("flags/a", b"true"), number=1))
+                os.kill(three[0].pid, signal.SIGCONT)
+            return median(times)
+
+    few, many = first_write_s(3), first_write_s(CROWD)
+    report(f"first write, {CROWD} readers against 3", many / few, "times", 1.1, f"{many:.3f} s against {few:.3f} s")
+
+
+def locks(server: Server, url: str) -> None:
+    def passing_s(take: list[Callable[[], object]], give: list[Callable[[], object]]) -> float:
+        def wait() -> float:
+            take[1]()
+            at = time.perf_counter()
+            give[1]()
+            return at
+
+        take[0]()
+        taken = pool.submit(wait)
+        time.sleep(0.01 + next(waits) * 0.0371 % 0.08)
+        began = time.perf_counter()
+        give[0]()
+        return taken.result() - began
+
+    waits = iter(range(10**6))
+    with contextlib.ExitStack() as stack:
+        pool, place = stack.enter_context(ThreadPoolExecutor(1)), named(url)
+        ours = [stack.enter_context(tenure.open(place)).lock("door") for _ in range(2)]
+        theirs = [stack.enter_context(psycopg.connect(url, autocommit=True)) for _ in range(2)]
+        advisory = [[lambda one=one, call=call: one.execute(f"SELECT pg_advisory_{call}(1)") for one in theirs] for call in ("lock", "unlock")]
+        found = interleaved(
+            {
+                "ours": lambda: passing_s([one.acquire for one in ours], [one.release for one in ours]),
+                "theirs": lambda: passing_s(*advisory),
+            },
+            TURNS,
+        )
+    detail = f"{found['ours'] * 1e3:.2f} ms against {found['theirs'] * 1e3:.2f} ms"
+    report("a lock passes, against an advisory", found["ours"] / found["theirs"], "times", 4, detail)
+
+
+def opening(server: Server, url: str) -> None:
+    def open_s(place: str) -> float:
+        began = time.perf_counter()
+        with tenure.open(place) as store:
+            assert store.get("key:000000001")
+            return time.perf_counter() - began
+
+    places = {count: named(url) for count in ((1000, 10_000) if QUICK else (100_000, 1_000_000))}
+    for count, place in places.items():
+        with tenure.open(place.replace(url, server.url)) as store:
+            for first in range(0, count, 1000):
+                store.set_many({f"key:{number:09}": b"a value of 20 bytes." for number in range(first, first + 1000)})
+    few, many = interleaved({str(count): lambda place=place: open_s(place) for count, place in places.items()}, 3).values()
+    report(f"open with {max(places):,} keys, a tenth", many / few, "times", 10, f"{many:.2f} s against {few:.2f} s")
+
+
+def processor_s(server: Server) -> float:
+    """Of the server and all its children, also those that have ended."""
+    first = server.process.pid
+    ticks = 0
+    for pid in [first, *Path(f"/proc/{first}/task/{first}/children").read_text().split()]:
+        with contextlib.suppress(OSError):
+            ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def crowd(server: Server, url: str) -> None:
+    with processes(Instances, named(server.url), *[CROWD // 3] * 3) as three:
+        together(three, "serve")
+        time.sleep(8 * LOAD_S)  # until the waiters poll slowly, and the limits have their credit
+        began, used_s, sent = time.monotonic(), processor_s(server), sum(together(three, "statements"))
+        time.sleep(6 * LOAD_S)
+        used_s, sent = processor_s(server) - used_s, sum(together(three, "statements")) - sent
+        seconds = time.monotonic() - began
+    report(f"the server under {CROWD} instances", used_s / seconds, "cores", 1, f"{sent / seconds:.0f} statements a second")
+
+
+def growth(server: Server, url: str) -> None:
+    """At the rate for which the store is meant, so that autovacuum has its turns."""
+    writes, sizes = 300 if QUICK else 100_000, []
+    with tenure.open(place := named(server.url)) as store, tenure.open(place) as other:
+        began = time.monotonic()
+        for number in range(1, writes + 1):
+            (store if number % 10 else other).set(f"key:{number % 1000}", b"%100d" % number)
+            time.sleep(max(0, began + number / 300 - time.monotonic()))
+            if number % (writes // 10) == 0:
+                tables = f"SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables WHERE schemaname = 'tenure_{place.rpartition('=')[2]}'"
+                sizes.append(int(server.sql(tables)[0][0]) / 1e6)
+    print(f"megabytes during {writes:,} writes:", " ".join(f"{one:.1f}" for one in sizes))
+
+
+PARTS = {one.__name__: one for one in (reads, calls, contention, prefixes, locks, opening, crowd, growth)}
+
+
+def main() -> None:
+    parser = options.parser(__doc__)
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+    with Server(max_connections=CROWD + 100, shared_buffers="128MB") as server:
+        server.sql("SET ROLE app; CREATE TABLE plain (key text PRIMARY KEY, count bigint); INSERT INTO plain VALUES ('a', 0)")
+        command = [sys.executable, "-m", "tests.postgresql_network", str(port := free_port()), str(server.port), str(ONE_WAY_S)]
+        with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as relay:
+            relay.stdout.readline()
+            for name in parser.parse_args().parts or PARTS:
+                PARTS[name](server, url_of(port))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,67 @@
+"""One instance of `tenure demo --url`. It answers each line of its standard input with a report, and ends with that."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import threading
+import time
+
+import tenure
+
+__all__: list[str] = []
+
+ROLE_TTL_S = 3.0
+READS = 100  # that are timed together, if the first one was fast
+
+
+class Service:
+    """What a service would do with its store."""
+
+    def __init__(self, url: str, name: str, rate: float) -> None:
+        self.store = tenure.open(url, name=name, read_mostly=["flags/"])
+        self.is_chief, self.counted = False, 0
+        self.write_s: float | None = None
+        self.stopping = threading.Event()
+        self.counting = threading.Thread(target=self._count, args=(1 / rate,), daemon=True)
+        self.counting.start()
+        threading.Thread(target=self._stand, daemon=True).start()
+
+    def _count(self, pause_s: float) -> None:
+        while not self.stopping.wait(pause_s):
+            self.store.get("flags/colour")
+            began = time.perf_counter()
+            self.store.increment(f"count/{os.getpid()}")
+            self.write_s, self.counted = time.perf_counter() - began, self.counted + 1
+
+    def _stand(self) -> None:
+        while True:
+            with self.store.elected("chief", ttl=ROLE_TTL_S) as role:
+                self.is_chief = True
+                role.lost.wait()
+                self.is_chief = False
+
+    def report(self) -> dict[str, object]:
+        """Read the flag now, and time that."""
+        began = time.perf_counter()
+        flag = self.store["flags/colour"]
+        if (read_s := time.perf_counter() - began) < 1e-4:
+            began = time.perf_counter()
+            for _ in range(READS):
+                self.store.get("flags/colour")
+            read_s = (time.perf_counter() - began) / READS
+        return {"flag": flag.decode(), "read_s": read_s, "write_s": self.write_s, "counted": self.counted, "is_chief": self.is_chief}
+
+
+def main() -> None:
+    service = Service(*json.loads(sys.stdin.readline()))
+    for order in sys.stdin:
+        if order == "stop\n":
+            service.stopping.set()
+            service.counting.join()
+        print(json.dumps(service.report()), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,31 @@
+"""A short form of `python -m tests.soak.postgresql`, and that its judge finds what it looks for."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from tests.soak.postgresql.campaign import run
+from tests.soak.postgresql.judge import judge
+
+
+@pytest.mark.long
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(400)
+def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
+    verdict = run(tmp_path, operations=1000, seed=1, limit_s=300)
+    assert verdict.complaints == []
+    assert verdict.answered >= 1000
+    assert all(verdict.counts[kind] for kind in ("kills", "freezes", "crashes", "promotions", "grants"))
+
+
+def test_the_judge_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_path):
+    notes = [
+        {"id": "a", "op": "incr", "key": "count", "value": 1, "call_ns": 1},
+        {"id": "a", "out": 2, "status": "ok", "ret_ns": 2},
+        *({"token": token, "at_ns": at, "holder": token} for at, token in enumerate((5, 6, 5))),
+    ]
+    (tmp_path / "one.diary").write_text("".join(json.dumps(note) + "\n" for note in notes))
+    twice, holders = judge(tmp_path, {}).complaints
+    assert "count" in twice
+    assert "two holders" in holders

@@ -1,0 +1,116 @@
+"""The shell's commands with a URL of PostgreSQL, and moves between a directory, members and PostgreSQL."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+import urllib.request
+
+import pytest
+from tests.integration.cli.processes import TENURE, environment
+from tests.integration.cli.processes import tenure as command
+from tests.integration.postgresql.places import Place
+from tests.ports import free_addresses, free_port
+from tests.postgresql_server import url_of
+
+import tenure
+
+pytestmark = pytest.mark.long
+
+
+def output(*arguments):
+    done = command(*map(str, arguments))
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_keys_locks_and_status(place):
+    url, store = place.url(), place.open()
+    output("set", "--url", url, "colour", "green")
+    assert store["colour"] == b"green"
+    assert output("get", "--url", url, "colour") == "green\n"
+    with store.lock("door"):
+        assert "door" in output("locks", "--url", url)
+        shown = output("status", url)
+    assert shown.startswith("The store is working\n")
+    assert "rows in the log" in shown
+    assert json.loads(output("status", "--json", url))["keys"] == 1
+    assert "is already" in output("postgresql", "upgrade", "--url", url)
+    for failing, cause in ((url_of(place.server.port, "guarded:wrong-s3cret"), "password"), (url_of(free_port()), "reached")):
+        done = command("status", failing, "--timeout", "0.5")
+        assert done.returncode == 1
+        assert cause in done.stdout + done.stderr
+        assert "s3cret" not in done.stdout + done.stderr
+
+
+def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(place, monkeypatch):
+    from tenure._postgresql import author
+
+    monkeypatch.setattr(author, "KINDS", 13)
+    store = place.open()
+    monkeypatch.undo()
+    store["key"] = b""
+    assert "has risen from 13" in output("postgresql", "upgrade", "--url", place.url())
+
+
+def test_the_page_and_its_metrics(place):
+    place.open()["key"] = b""
+    arguments = [*TENURE, "page", "--url", place.url(), "--port", "0"]
+    with subprocess.Popen(arguments, stdout=subprocess.PIPE, text=True, env=environment()) as page:
+        try:
+            address = page.stdout.readline().strip()
+            texts = {}
+            for path in ("", "v1/group", "metrics", "health"):
+                with urllib.request.urlopen(address + path) as response:
+                    texts[path] = response.read().decode()
+        finally:
+            page.terminate()
+    assert page.returncode == 0
+    assert place.name in texts["v1/group"]
+    assert "\ntenure_keys 1\n" in texts["metrics"]
+    for name in ("copy_age_seconds", "statements_total", "conflicts_total", "epochs_total", "log_rows", "tables_bytes"):
+        assert f"\ntenure_postgresql_{name} " in texts["metrics"]
+
+
+@pytest.mark.every_share
+@pytest.mark.timeout(180)
+def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(place, stack, tmp_path):
+    tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
+
+    def visit(store):
+        if not tokens:
+            store.set("brief", b"here", ex=1000)
+        assert store.increment("moves", timeout=30) == len(tokens) + 1
+        assert 800 < store.ttl("brief") <= 1000
+        with store.lock("door", timeout=5) as held:
+            tokens.append(held.token)
+
+    with tenure.open(tmp_path / "first", shared=True) as store:
+        visit(store)
+        output("backup", file := next(files), "--url", tmp_path / "first")
+    output("restore", file, place.url())
+    visit(place.open())
+    refused = command("restore", str(file), place.url())
+    assert (refused.returncode, "has been used already" in refused.stderr) == (1, True)
+
+    output("backup", file := next(files), "--url", place.url())
+    members, admin = free_addresses((1, 2, 3)), free_addresses((1, 2, 3))
+    with contextlib.ExitStack() as running:
+        for number in members:
+            output("restore", file, tmp_path / f"{number}", "--id", number, "--members", "1,2,3")
+        for number in members:
+            store = tenure.open(tmp_path / f"{number}", cluster="tenure", member_id=number, members=members, admin=admin)
+            running.enter_context(store)
+        visit(store)
+        output("backup", file := next(files), "--admin", admin[3])
+    other = Place(place.server, stack)
+    output("restore", file, other.url())
+    visit(other.open())
+
+    output("backup", file := next(files), "--url", other.url())
+    output("restore", file, tmp_path / "last")
+    with tenure.open(tmp_path / "last") as store:
+        visit(store)
+    output("backup", next(files), "--url", tmp_path / "last")
+    assert tokens == sorted(set(tokens))

@@ -1,0 +1,201 @@
+"""The primary is replaced, or a dump is restored, and rows are lost. See `test_hazards_of_writing.py` for `broken`."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+
+import pytest
+from tests.integration.postgresql.places import await_lease, counts, is_free
+from tests.integration.sharing.workers import until
+from tests.postgresql_server import Server
+from tests.slowness import fast_enough
+
+from tenure.errors import Conflict, Timeout
+
+pytest.importorskip("psycopg")
+
+from tenure._postgresql import author, copy, drafts, servers
+from tenure._store.machine import KeyValueMachine
+
+pytestmark = pytest.mark.long
+
+
+def lagging_standby(place):
+    """It has what was written so far, and gets no more."""
+    link = place.network()
+    standby = place.stack.enter_context(Server(place.server, via=link.port))
+    link.point(None)
+    return standby
+
+
+def without_jump(monkeypatch):
+    def next_epoch(copy, *arguments):
+        return servers.next_epoch(copy, *arguments)._replace(version=copy.driver.version + 1)
+
+    monkeypatch.setattr(author, "next_epoch", next_epoch)
+
+
+def token_of(store, name):
+    with store.lock(name, timeout=20) as held:
+        return held.token
+
+
+@pytest.mark.every_share
+def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_place, monkeypatch, caplog, broken):
+    name = own_place.network()
+    old = own_place.open(name, failover_pause_s=0)
+    old["key"] = b"kept"
+    standby = lagging_standby(own_place)
+    old["key"] = b"lost"
+    tokens = [token_of(old, "door") for _ in range(5)]
+    own_place.server.crash()
+    standby.promote()
+    if broken:
+        without_jump(monkeypatch)
+    assert (token_of(own_place.open(standby, failover_pause_s=0), "door") <= max(tokens)) == broken
+    monkeypatch.undo()
+    name.point(standby.port)
+    assert old["key"] == b"kept"
+    assert token_of(old, "door") > max(tokens)
+    assert counts(old)["losses"] == 1
+    until(lambda: [one for one in caplog.records if one.levelname == "ERROR" and "has gone back" in one.getMessage()])
+
+
+def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_place, monkeypatch, broken):
+    if broken:
+        monkeypatch.setattr(drafts, "read_before", lambda *_: False)
+    name = own_place.network()
+    store = own_place.open(name)
+    store["key"] = b"kept"
+    standby = lagging_standby(own_place)
+    store["key"] = b"lost"
+    with contextlib.suppress(Conflict), store.transaction(timeout=30) as transaction:
+        found = transaction["key"]
+        standby.promote()
+        name.point(standby.port)
+        assert store["key"] == b"kept"
+        transaction["copy"] = found
+    assert (store.get("copy") == b"lost") == broken
+
+
+def test_p12_one_dump_restored_twice_gives_other_tokens(place, monkeypatch, broken):
+    token_of(place.open(), "door")
+    dump = place.server.folder / f"{place.name}.sql"
+    place.server.tool("pg_dump", "-n", place.schema, "-f", dump)
+    if broken:
+        without_jump(monkeypatch)
+    tokens = []
+    for _ in range(2):
+        place.sql("DROP SCHEMA @ CASCADE")
+        place.server.tool("psql", "-q", "-v", "ON_ERROR_STOP=1", "-f", dump)
+        tokens.append(token_of(place.open(failover_pause_s=0), "door"))
+    assert (tokens[1] <= tokens[0]) == broken
+
+
+def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_place, broken):
+    holder = own_place.open()
+    standby = lagging_standby(own_place)
+    held = holder.lock("door", ttl=5).acquire()
+    own_place.server.crash()
+    standby.promote()
+    rival = own_place.open(standby, failover_pause_s=0 if broken else 5)
+    if not broken:
+        with pytest.raises(Timeout, match="failover_pause_s"):
+            rival.lock("door").acquire(timeout=0)
+    with rival.lock("door", timeout=20):
+        assert broken or held.lost.is_set()
+        fast_enough(held.lost.is_set() != broken, "the promotion has taken longer than the TTL")
+
+
+def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_place, monkeypatch, broken):
+    if broken:
+        monkeypatch.setattr(author, "EVERY_KEY", b"no key")
+    network = own_place.network()
+    reader = own_place.open(network, read_mostly=["flags/"])
+    reader["flags/a"] = b"old"
+    standby = lagging_standby(own_place)
+    standby.promote()  # already, so that little time passes below
+    await_lease(reader, "flags/a")
+    reader.get("elsewhere")
+    network.point(None)
+    own_place.open(standby)["flags/a"] = b"new"
+    is_stale = False
+    with contextlib.suppress(Timeout):
+        is_stale = reader.get("flags/a", timeout=0.05) == b"old"
+    assert broken or not is_stale
+    fast_enough(is_stale == broken, "the lease has ended by itself")
+
+
+@pytest.mark.parametrize("has_met_it", [True, False])
+def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_place, monkeypatch, broken, has_met_it):
+    if broken:
+        monkeypatch.setattr(servers.Servers, "accept", lambda self, server: setattr(self, "present", server))
+    name = own_place.network()
+    own_place.open()["key"] = b"old"
+    store = own_place.open(name) if has_met_it else None
+    standby = lagging_standby(own_place)
+    standby.promote()
+    name.point(standby.port)
+    store = store or own_place.open(name)
+    store["key"] = b"new"
+    name.point(own_place.server.port)
+    if broken:
+        assert store["key"] == b"old"
+        return
+    with pytest.raises(Timeout, match="former primary"):
+        store.get("key", timeout=1)
+    name.point(standby.port)
+    assert store["key"] == b"new"
+
+
+def show_second_machine(monkeypatch, store):
+    """Readers get a copy as soon as its loading begins."""
+
+    def new_machine():
+        machine = KeyValueMachine()
+        monkeypatch.setattr(store._backend, "view", lambda **_: machine.view)
+        return machine
+
+    monkeypatch.setattr(copy, "KeyValueMachine", new_machine)
+
+
+@pytest.mark.parametrize(("shared", "broken"), [(False, False), (False, True), (True, False)])
+def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch, broken, shared):
+    """The log goes back three times, to a row at which the key had its present value. An earlier one had another."""
+    store = place.open(read_mostly=["flags/"], shared=shared, failover_pause_s=0)
+    place.rewrite("tail_1", "LIMIT 2000", "LIMIT 2")  # so that catching up takes several statements
+    if broken:
+        show_second_machine(monkeypatch, store)
+    store["flags/a"] = b"early"
+    for _ in range(50):
+        store.increment("noise")
+    store["flags/a"] = b"present"
+    await_lease(store, "flags/a")
+    stop, seen, versions = threading.Event(), set(), []
+
+    def read(max_age):
+        while not stop.wait(0.0005):
+            seen.add(store.get("flags/a", max_age=max_age))
+            seen.add(store._backend.view().get(b"flags/a"))  # as a reader does that was paused after its check
+
+    threads = [threading.Thread(target=read, args=(max_age,)) for max_age in (None, 60)]
+    with store.snapshot() as held:
+        for thread in threads:
+            thread.start()
+        try:
+            for _ in range(3):
+                store["doomed"] = b""
+                versions.append(store.snapshot().version)
+                place.sql("DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)")
+                assert store.get("doomed") is None
+                time.sleep(0.1)
+        finally:
+            stop.set()
+            for thread in threads:
+                thread.join()
+        assert held["noise"] == b"50"
+    assert (seen != {b"present"}) == broken
+    assert versions == sorted(set(versions))
+    assert is_free(store, "door")

@@ -1,0 +1,131 @@
+"""The tables stay short, and instances survive that. See `test_hazards_of_writing.py` for `broken`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+
+import pytest
+from tests.integration.postgresql.places import counts
+from tests.integration.sharing.workers import until
+
+from tenure.errors import LockHeld, OutcomeUnknown
+
+psycopg = pytest.importorskip("psycopg")
+
+from tenure._postgresql import author, calls, tables, upkeep  # noqa: E402
+
+
+@pytest.fixture
+def hurried(monkeypatch):
+    """A minute is a tenth of a second, and a few large writes make a snapshot."""
+    monkeypatch.setattr(tables, "KEPT_MS", 100)
+    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 100_000)
+
+
+def cut_log(place, store):
+    """Write until the present rows are gone."""
+    ((last,),) = place.sql("SELECT max(n) FROM @.log")
+    until(lambda: store.set("ballast", os.urandom(60_000)) or place.sql("SELECT min(n) FROM @.log")[0][0] > last + 1)
+
+
+@pytest.mark.usefixtures("hurried")
+def test_p19_the_first_write_after_a_cut_has_a_known_outcome(place, monkeypatch, broken):
+    if broken:
+        monkeypatch.setattr(calls.Call, "mark_unsent", lambda _: None)
+    unused, busy = place.open(), place.open()
+    busy.set("count", b"41", ex=100)
+    unused.get("count")
+    cut_log(place, busy)
+    with pytest.raises(OutcomeUnknown) if broken else contextlib.nullcontext():
+        assert unused.increment("count") == 42
+    assert 50 < unused.ttl("count") < 100
+    assert (counts(unused)["loads"], counts(unused)["losses"]) == (2, 0)
+    assert unused.state_hash == busy.state_hash == place.open().state_hash
+
+
+@pytest.mark.usefixtures("hurried")
+def test_p05_an_old_instance_does_not_append_into_the_cut_part(place, broken):
+    unused, busy = place.open(), place.open()
+    if broken:
+        place.rewrite("exchange_1", f'FROM "{place.schema}".log WHERE n = after AND hash = decode(previous, \'base64\') ON', "ON")
+        place.rewrite("exchange_1", "IF NOT FOUND THEN", "IF false THEN")
+    cut_log(place, busy)
+    unused["key"] = b"written"
+    assert (busy.get("key") is None) == broken
+
+
+@pytest.mark.usefixtures("hurried")
+def test_a_later_author_repeats_a_snapshot_that_has_failed(place):
+    network = place.network()
+    first, later = place.open(network), place.open()
+    happened = network.once("lose", b"INSERT INTO \"%b\".snapshots" % place.schema.encode())
+    until(lambda: first.set("ballast", os.urandom(60_000)) or time.sleep(0.01) or happened.is_set())
+    first.close()
+    assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
+    time.sleep(0.2)
+    later["key"] = b""
+    until(lambda: place.count("snapshots") == 2 and place.sql("SELECT id FROM @.pieces") == place.sql("SELECT id FROM @.snapshots WHERE n > 0"))
+
+
+@pytest.mark.long
+def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
+    worker = place.worker()
+    worker.do("store['large'] = bytes(8 << 20); store['large'] = bytes(6 << 20); store['large'] = bytes(5 << 20); store['small'] = b''")
+    assert worker.finish() == 0
+    assert place.count("snapshots") > 1
+    assert len(place.open()["large"]) == 5 << 20
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("hurried")
+def test_p18_steady_writes_leave_the_tables_bounded(place, monkeypatch, broken):
+    if broken:
+        monkeypatch.setattr(upkeep.Upkeep, "attempt_for", lambda *_: None)
+    store = place.open()
+    for number in range(600):
+        store[f"key/{number % 10}"] = bytes(5000)
+        time.sleep(0.002 * (number > 400))
+    store.close()
+    assert (place.count("log") > 400) == broken
+    assert place.count("snapshots") < 10
+
+
+@pytest.mark.long
+def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken):
+    """It posts a thousand times as fast."""
+    monkeypatch.setattr(author, "REPOST_S", 0.0005)
+    if broken:
+        monkeypatch.setattr(upkeep.Upkeep, "note_posts", lambda *_: None)
+    monkeypatch.setattr(upkeep, "SWEEP_POSTS", 100)
+    holder, waiter = place.open(), place.open()
+    with holder.lock("role", ttl=600), pytest.raises(LockHeld):
+        waiter.lock("role").acquire(timeout=7)
+    ((span_ms,),) = place.sql("SELECT max(until_ms) - min(until_ms) FROM @.posts")
+    assert (span_ms > 5000) == broken
+    assert place.count("log") < 10
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_p16_a_long_transaction_makes_no_poll_dearer(place, broken):
+    store = place.open()
+    if broken:  # as with one row that names the end of the log
+        place.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; UPDATE @.snapshots SET made_ms = now_ms WHERE n = 0;")
+        place.rewrite("tail_1", "IF pg_is_in_recovery()", "PERFORM FROM @.snapshots WHERE n = 0; IF pg_is_in_recovery()")
+
+    def pages_of_a_poll():
+        ledger = store._backend.instance.copy.ledger
+        poll = f"SELECT {place.schema}.tail_1({ledger.number}, '{tables.text_of(ledger.hash).decode()}')"
+        with psycopg.connect(place.server.url, autocommit=True) as connection:
+            connection.execute(poll)
+            plan = connection.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {poll}").fetchone()[0][0]["Plan"]
+        return plan["Shared Hit Blocks"] + plan["Shared Read Blocks"]
+
+    before = pages_of_a_poll()
+    with psycopg.connect(place.server.url) as application:
+        application.execute("SELECT txid_current()")
+        for _ in range(1500):
+            store.increment("count")
+        assert (pages_of_a_poll() > before + 2) == broken  # the index has grown by a level

@@ -1,0 +1,96 @@
+"""The database's clock steps, or an instance's lease clock stands still. See `test_hazards_of_writing.py` for `broken`."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from tests.faults.wall_clocks import WallClock
+from tests.integration.postgresql.places import is_free
+from tests.integration.sharing.workers import until
+from tests.slowness import took_less
+
+pytest.importorskip("psycopg")
+
+from tenure._postgresql import author, clock
+
+
+@pytest.mark.parametrize(
+    ("rival", "step_s"),
+    [("running", 3600), ("new", 3600), pytest.param("unused", 20, marks=pytest.mark.long)],
+)
+def test_p07_a_step_forward_frees_no_lock(place, monkeypatch, broken, rival, step_s):
+    if broken:
+        monkeypatch.setattr(clock.GroupTime, "_step_ms", lambda *_: 0)
+    other = None if rival == "new" else place.open()
+    if rival == "unused":
+        time.sleep(2)
+    network = place.network()
+    place.open(network).lock("door", ttl=10).acquire()
+    network.point(None)  # so that the rival is the first to meet the step
+    if rival == "running":
+        other.get("anything")
+    place.shift_clock(step_s)
+    assert is_free(other or place.open(), "door") == broken
+
+
+@pytest.mark.parametrize("reader", ["running", "new"])
+def test_p07_after_a_step_back_time_goes_on(place, reader):
+    store = place.open()
+    store.set("brief", b"", ex=0.4)
+    began = time.monotonic()
+    place.shift_clock(-3600)
+    store = store if reader == "running" else place.open()
+    until(lambda: store.get("brief") is None, 10)
+    assert time.monotonic() - began > 0.3
+    took_less(time.monotonic() - began, 1.5)
+
+
+def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(place, monkeypatch):
+    monkeypatch.setattr(author, "DATE_PATIENCE_MS", 500)
+    store = place.open()
+    store.set("key", b"", ex=100)
+    place.shift_clock(3600)
+    until(lambda: store.exists("key") and abs(store._backend.date_ms() / 1000 - time.time() - 3600) < 5, 10)
+    assert 80 < store.ttl("key") < 100
+
+
+def test_p08_a_row_that_was_made_long_ago_is_refused(place, broken):
+    """Its lock would have ended before it was granted."""
+    network = place.network()
+    store, other = place.open(network), place.open()
+    if broken:
+        place.rewrite("exchange_1", "now_ms NOT BETWEEN from_ms AND to_ms", "false")
+    store.get("anything")
+    happened = network.once(0.6)
+    network.target = None
+    with pytest.raises(Exception, match="no outcome"):
+        store.increment("count", timeout=0.2)
+    assert happened.is_set()
+    until(lambda: place.count("posts") or other.get("count"))
+    assert (other.get("count") == b"1") == broken
+
+
+def test_p08_a_lock_outlasts_its_ttl_by_the_slack(place):
+    with place.open().lock("door", ttl=3600):
+        (ledger, driver) = (copy := place.open()._backend.instance.copy).ledger, copy.driver
+        assert driver.due_ms - ledger.last.time_ms >= 3600_000 + clock.SLACK_MS + clock.STEP_MS
+
+
+@pytest.mark.long
+def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still(place, tmp_path, broken):
+    """For a minute. To the instance that is the same as a step of all other clocks."""
+    wall, network = WallClock(tmp_path, 1), place.network()
+    launcher = ["env", *(f"{name}={value}" for name, value in wall.environment().items())]
+    worker = place.worker(network, launcher, "read_mostly=['flags/']")
+    if broken:
+        worker.do("from tenure._postgresql import copy; store._backend.clock_may_stop = False")
+        worker.do("was = copy.Copy.confirm; copy.Copy.confirm = lambda self, sent: was(self, sent._replace(wall_ns=1 << 62))")
+    worker.do("store['flags/a'] = b'old'; held = store.lock('door', ttl=30).acquire()")
+    until(lambda: worker.do("store.get('flags/a') and store._backend.leased_view(b'flags/') is not None"))
+    worker.do("store.get('elsewhere')")
+    network.point(None)
+    wall.set(60)
+    found = [worker.do(f"store.get('flags/a', timeout=0.01, max_age={max_age})") for max_age in (None, 30)]
+    assert [one == b"old" or one.partition(":")[0] for one in found] == [True if broken else "Timeout"] * 2
+    assert worker.do("held.lost.is_set()") != broken

@@ -1,0 +1,265 @@
+"""Several instances of one store: what each call costs, and that they see one history."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.integration.postgresql.places import await_lease, counts, is_free, statements, timed
+from tests.integration.sharing.workers import until
+from tests.postgresql_server import bouncer
+from tests.slowness import fast_enough, took_less
+
+import tenure
+from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
+
+
+def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_none(place):
+    store = place.open()
+    store["key"] = b"0"
+    before = statements(store)
+    for number in range(20):
+        assert store.increment("key") == number + 1
+        assert store.get("key") == b"%d" % (number + 1)
+    assert not store.set_if_absent("key", b"other")
+    time.sleep(0.3)
+    assert statements(store) - before >= 41
+    fast_enough(statements(store) - before == 41, "a row was too late, and was offered again")
+    assert place.count("log") == 23  # the first row, the epoch and 21 writes
+
+
+def test_a_plain_read_sees_what_another_instance_has_just_written(place):
+    one, other = place.open(), place.open()
+    for number in range(30):
+        one["key"] = b"%d" % number
+        assert other["key"] == b"%d" % number
+        assert other.set_if_absent("key", b"") is False
+        del one["key"]
+        assert other.compare_and_set("key", b"%d" % number, b"stale") is False
+    assert one.state_hash == other.state_hash
+
+
+@pytest.mark.parametrize("is_pooled", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.every_share])])
+def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
+    via = stack.enter_context(bouncer(place.server, size=2)) if is_pooled else None
+    stores, tokens = [place.open(via) for _ in range(4)], []
+
+    def work(store):
+        counted = [store.increment("count") for _ in range(25)]
+        for _ in range(5):
+            with store.lock("ledger", timeout=30) as held:
+                tokens.append(held.token)
+                store["ledger"] = b"%d" % (int(store.get("ledger", b"0")) + 1)
+        return counted
+
+    with ThreadPoolExecutor(8) as pool:
+        counted = [number for found in pool.map(work, stores * 2) for number in found]
+    assert sorted(counted) == list(range(1, 201))
+    assert stores[0]["ledger"] == b"40"
+    assert tokens == sorted(set(tokens))
+
+
+def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(place):
+    holder, order = place.open(), []
+
+    def wait(name, store):
+        with store.lock("door", timeout=30):
+            order.append(name)
+
+    with ThreadPoolExecutor(3) as pool:
+        with holder.lock("door"):
+            for number in range(3):
+                pool.submit(wait, number, place.open())
+                until(lambda: place.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
+        wait("holder", holder)
+    assert order == [0, 1, 2, "holder"]
+
+
+def test_a_waiter_that_gives_up_never_gets_the_lock(place):
+    holder, waiter = place.open(), place.open()
+
+    async def cancelled():
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(waiter.aio.lock("door").acquire(), 0.2)
+
+    with holder.lock("door"):
+        with pytest.raises(LockHeld):
+            waiter.lock("door").acquire(timeout=0.2)
+        asyncio.run(cancelled())
+        waiter.get("anything")
+        until(lambda: not waiter._backend.instance.calls.writes)
+    assert is_free(holder, "door")
+
+
+def test_a_key_expires_for_all_instances_at_its_time(place):
+    one, other = place.open(), place.open()
+    one.set("brief", b"here", ex=0.4)
+    began = time.monotonic()
+    assert (other.ttl("brief") or 0) <= 0.4
+    until(lambda: other.get("brief") is None)
+    took_less(time.monotonic() - began, 0.8)
+    assert one.get("brief") is None
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shared", [False, True])
+def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shared):
+    writer, reader = place.open(), place.open(shared=shared)
+
+    def sent():
+        return next(one.value for one in reader._backend.metrics() if one.name == "postgresql_statements_total")
+
+    writer["key"] = b"old"
+    assert reader["key"] == b"old"
+    writer["key"] = b"new"
+    written, before, reads = time.monotonic(), sent(), 0
+    while (began := time.monotonic()) < written + 1:
+        assert reader.get("key", max_age=0.2) == b"new" or began < written + 0.2
+        reads += 1
+        time.sleep(0.001)
+    fast_enough(sent() - before < 25 < reads, "polls came too late")
+    time.sleep(2)
+    before = sent()
+    time.sleep(0.5)
+    assert sent() == before
+
+
+@pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_all_plain_reads_below_a_leased_prefix_come_from_memory(place, shared):
+    network, writer = place.network(), place.open()
+    writer["flags/a"] = b"1"
+    reader = place.open(network, read_mostly=["flags/"], shared=shared)
+    await_lease(reader, "flags/a")
+    reader.get("elsewhere")
+    network.point(None)
+    try:
+        assert reader.get("flags/a", timeout=0.01) == b"1"
+        assert reader.get_many(["flags/a", "flags/b"], timeout=0.01) == [b"1", None]
+        assert reader.exists("flags/a", timeout=0.01)
+        assert reader.json.get("flags/a", timeout=0.01) == 1
+        assert list(reader.items("flags/", timeout=0.01)) == [(b"flags/a", b"1")]
+        assert asyncio.run(reader.aio.get("flags/a", timeout=0.01)) == b"1"
+    except Timeout:
+        fast_enough(False, "the lease has ended first")
+    for read in (reader.get, lambda key, **limit: reader.get_many(["flags/a", key], **limit), reader.items):
+        with pytest.raises(Timeout):
+            read("flags", timeout=0.01)
+
+
+@pytest.mark.long
+def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(place):
+    writer, reader = place.open(), place.open(read_mostly=["flags/"])
+    await_lease(reader, "flags/a")
+    took_less(timed(writer.set, "other", b""), 0.5)
+    began = time.monotonic()
+    with pytest.raises(Timeout, match="read_mostly"):
+        writer.set("flags/never", b"", timeout=0.3)
+    writer["flags/a"] = b"1"
+    assert time.monotonic() - began > 1.1
+    took_less(timed(writer.set, "flags/a", b"2"), 0.5)
+    assert reader.get_many(["flags/a", "flags/never"]) == [b"2", None]
+
+
+@pytest.mark.long
+def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(place):
+    store = place.open(read_mostly=["flags/"])
+    store.set("flags/brief", b"", ex=2.5)
+    while store.get("flags/brief") is not None:
+        assert store._backend.leased_view(b"flags/") is None
+        time.sleep(0.05)
+    await_lease(store, "flags/brief")
+
+
+def test_watchers_and_settings_follow_other_instances(place):
+    import dataclasses
+
+    @dataclasses.dataclass
+    class Flags:
+        size: int = 0
+
+    writer, reader = place.open(), place.open()
+    flags = reader.settings("flags/", Flags)
+    with reader.watch("flags/") as watch:
+        writer.json["flags/size"] = 3
+        assert next(iter(watch)).value == b"3"
+    until(lambda: flags.size == 3)
+
+
+@pytest.mark.long
+def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(place):
+    one, other = place.open(), place.open()
+    large = os.urandom(32 << 20)
+    one.set("large", large, timeout=50)
+    assert other.get("large", timeout=50) == large
+    for refused in (lambda: other.append("large", b"!"), lambda: other.set("larger", large + bytes(1 << 20))):
+        with pytest.raises(TooLarge):
+            refused()
+    one.close()
+    assert place.open().get("large", timeout=50) == large
+    place.sql("DROP SCHEMA @ CASCADE")
+
+
+def test_a_forked_child_has_an_instance_of_its_own(place):
+    worker = place.worker()
+    fork = """
+store["before"] = b"1"
+if (child := os.fork()) == 0:
+    os._exit(store.increment("before", 40) + int(store.get("before", max_age=60) == b"41"))
+os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._backend.instance.counts["connections"]
+"""
+    assert worker.do(fork) == (42, b"41", 1)
+
+
+def test_closing_ends_waiting_calls_and_the_connection(place):
+    holder = place.open()
+    store = tenure.open(f"{place.url()}&application_name={place.name}")
+    errors = []
+
+    def wait():
+        with pytest.raises(tenure.TenureError) as raised:
+            store.lock("door").acquire()
+        errors.append(raised.value)
+
+    with holder.lock("door"):
+        (waiter := threading.Thread(target=wait)).start()
+        until(lambda: place.count("posts"))
+        store.close()
+        waiter.join()
+    assert "closed" in str(errors[0])
+    with pytest.raises(Closed):
+        store.get("key", max_age=60)
+    until(lambda: not place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
+
+
+def test_a_function_makes_each_connection(place):
+    import psycopg
+
+    network, made = place.network(), []
+    with tenure.open(lambda: made.append(1) or psycopg.connect(network.url), name=place.name) as store:
+        store["key"] = b"1"
+        network.point(place.server.port)
+        assert store.increment("key") == 2
+        assert len(made) == counts(store)["connections"] == 2
+    with pytest.raises(InvalidArgument, match="give a URL"):
+        tenure.open(lambda: None, shared=True)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "complaint"),
+    [
+        ({"read_mostly": "flags/"}, "not a list"),
+        ({"read_mostly": ["ten"]}, "overlaps"),
+        ({"read_mostly": [""]}, "overlaps"),
+        ({"read_mostly": [f"p{number}/" for number in range(65)]}, "at most 64"),
+        ({"name": 'x"; DROP SCHEMA public; --'}, "letters, digits"),
+        ({"failover_pause_s": -1}, "failover_pause_s"),
+    ],
+)
+def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
+    pytest.importorskip("psycopg")
+    with pytest.raises(InvalidArgument, match=complaint):
+        tenure.open("postgresql:///app?host=/no/such/folder", **arguments)

@@ -1,0 +1,60 @@
+"""`shared=True`: the processes of a machine use one copy and one connection."""
+
+from __future__ import annotations
+
+import os
+import signal
+import tempfile
+from pathlib import Path
+
+import pytest
+from tests.integration.sharing.workers import keepers, mapped_stores, until
+from tests.postgresql_server import PASSWORD, url_of
+
+from tenure.errors import StorageError
+
+COUNT = "[store.increment('count', timeout=30) for _ in range(400)][-1]"
+
+
+def connections(place):
+    return len(place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
+
+
+@pytest.mark.long
+@pytest.mark.every_share
+def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
+    url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
+    first, *workers = (place.worker(url, arguments="shared=True") for _ in range(4))
+    assert {worker.do("store.get('count'), store.holder_pid") for worker in workers} == {(None, first.pid)}
+    assert connections(place) == 1
+    assert set.intersection(*(mapped_stores(worker.pid) for worker in (first, *workers)))
+    folder = Path(first.do("str(store._backend._link.directory.path)"))
+    judge = place.open()
+    for worker in workers:
+        worker.order(COUNT)
+    until(lambda: judge.get("count"))
+    first.kill()
+    (keeper,) = until(lambda: keepers(folder))
+    until(lambda: b"keeper" in (command := Path(f"/proc/{keeper}/cmdline").read_bytes()) and PASSWORD.encode() not in command)
+    before = judge["count"]
+    until(lambda: judge["count"] != before or before == b"1200")
+    os.kill(keeper, signal.SIGKILL)
+    assert max(worker.answer() for worker in workers) == 1200 == int(judge["count"])
+    assert [worker.finish() for worker in workers] == [0, 0, 0]
+    until(lambda: not keepers(folder) and connections(place) == 0)
+
+
+def test_stores_of_other_names_or_prefixes_are_not_mixed(place):
+    one, same = place.open(shared=True), place.open(shared=True)
+    others = [place.open(shared=True, read_mostly=["flags/"]), type(place)(place.server, place.stack).open(shared=True)]
+    assert len({store._backend._link for store in (one, same, *others)}) == 3
+    one["key"] = b"1"
+    assert [store.get("key") for store in (same, *others)] == [b"1", b"1", None]
+
+
+def test_a_folder_that_others_can_enter_is_refused(place, tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    (tmp_path / f"tenure-{os.geteuid()}").mkdir()
+    (tmp_path / f"tenure-{os.geteuid()}").chmod(0o777)
+    with pytest.raises(StorageError, match=r"not a private folder.*TMPDIR"):
+        place.open(shared=True)

@@ -1,0 +1,127 @@
+"""Each trouble has an error with its cause and remedy, without the password. The store heals once the cause has gone."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+
+import pytest
+from tests.integration.cli.processes import tenure as command
+from tests.integration.postgresql.places import Place, timed
+from tests.integration.sharing.workers import until
+from tests.postgresql_server import PASSWORD, Server, new_folder, url_of
+from tests.slowness import took_less
+
+import tenure
+from tenure.errors import DiskFull, InvalidArgument, Timeout, Unauthorized
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_refused_password_and_a_missing_database_raise_at_once(place, caplog, shared):
+    port = place.server.port
+    with pytest.raises(Unauthorized, match="correct the user or the password") as wrong:
+        tenure.open(url_of(port, "guarded:not-the-s3cret"), shared=shared)
+    with pytest.raises(InvalidArgument, match="create it, or correct its name") as missing:
+        tenure.open(url_of(port, f"guarded:{PASSWORD}", "other"), shared=shared)
+    store = place.open(url_of(port, f"guarded:{PASSWORD}"), shared=shared)
+    store["key"] = b""
+    assert "s3cret" not in f"{wrong.value!r} {missing.value!r} {store!r} {store._backend.overview()} {caplog.text}"
+
+
+def test_a_role_without_create_works_after_the_printed_script(place):
+    role = f"Role-{place.name}"
+    place.sql(f'CREATE ROLE "{role}" LOGIN')
+    with pytest.raises(Unauthorized, match="tenure postgresql schema"):
+        place.open(url_of(place.server.port, role))
+    script = command("postgresql", "schema", "--name", place.name, "--role", role).stdout
+    place.server.sql(script)
+    place.server.sql(script)
+    store = place.open(url_of(place.server.port, role))
+    store["key"] = b"1"
+    place.sql(f'REVOKE INSERT ON @.log FROM "{role}"')
+    with pytest.raises(Unauthorized, match="permission is missing"):
+        store.increment("key")
+    assert store["key"] == b"1"
+    place.server.sql(script)
+    assert store.increment("key") == 2
+
+
+@pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_an_unreachable_server_is_an_outage(place, shared):
+    network = place.network()
+    network.point(None)
+    store = place.open(network, shared=shared)
+    began = time.monotonic()
+    with pytest.raises(Timeout, match=r"had no effect.*cannot be reached.*check that it runs"):
+        store.set("key", b"never", timeout=0.3)
+    took_less(time.monotonic() - began, 0.5)
+    network.point(place.server.port)
+    assert store.increment("key") == 1
+
+
+@pytest.mark.long
+def test_a_silent_server_costs_a_connection_and_no_write(place):
+    network = place.network()
+    store = place.open(network)
+    network.once("deaf")
+    assert timed(store.increment, "key") > 2.9
+    assert store["key"] == b"1"
+
+
+def test_a_dropped_schema_is_not_made_again_by_a_running_instance(place):
+    store = place.open()
+    place.sql("DROP SCHEMA @ CASCADE")
+    with pytest.raises(Timeout, match="schema has disappeared"):
+        store.get("key", timeout=0.5)
+
+
+@pytest.mark.long
+def test_a_standby_is_refused_until_it_is_promoted(own_place, stack):
+    own_place.open()["key"] = b"1"
+    standby = stack.enter_context(Server(own_place.server))
+    store = own_place.open(standby)
+    with pytest.raises(Timeout, match="is a standby: give the address of the primary"):
+        store.get("key", timeout=0.5)
+    standby.promote()
+    assert store.increment("key") == 2
+
+
+@pytest.mark.long
+def test_a_full_disk_refuses_writes_and_leaves_reads(own_place, stack):
+    disk = new_folder()
+    stack.callback(disk.rmdir)
+    if os.getuid() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", disk], check=False).returncode:
+        pytest.skip("only root can mount a small tmpfs")
+    stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+    own_place.sql(f"CREATE TABLESPACE small OWNER app LOCATION '{new_folder(disk)}'")
+    own_place.sql("ALTER ROLE app SET default_tablespace = small")
+    store = own_place.open()
+    store["key"] = b"before"
+    with pytest.raises(OSError, match="No space"):
+        (disk / "ballast").write_bytes(bytes(12 << 20))
+    with pytest.raises(DiskFull, match="make room there"):
+        store["key"] = os.urandom(100_000)
+    assert store["key"] == b"before"
+    (disk / "ballast").unlink()
+    store["key"] = b"after"
+    assert own_place.open()["key"] == b"after"
+
+
+@pytest.mark.long
+def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(stack):
+    defaults = {"synchronous_commit": "off", "wal_writer_delay": "10s", "default_transaction_isolation": "serializable"}
+    place = Place(stack.enter_context(Server(**defaults)), stack)
+    place.sql("CHECKPOINT")
+    store = place.open()
+    with store.lock("door") as held, store.watch("") as watch:
+        assert [store.increment("key") for _ in range(20)][-1] == 20
+        place.server.crash()
+        place.server.start()
+        assert place.open().increment("key") == 21
+        with store.lock("other", timeout=5) as later:  # a restart pauses no lock
+            assert later.token > held.token
+        assert not held.lost.is_set()
+        with pytest.raises(tenure.errors.Compacted):
+            until(lambda: list(watch))
+    assert store._backend.instance.counts["losses"] == 0

@@ -1,0 +1,101 @@
+"""One instance of the campaign. Its diary has a line before each call and one after it, so a kill loses nothing."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import logging
+import os
+import random
+import sys
+import threading
+import time
+
+import tenure
+from tenure._postgresql import tables, upkeep
+from tenure.errors import OutcomeUnknown, Refused
+
+TTL_S = 1.5
+KEYS_S = 5  # after which all clients take new keys, so that unknown outcomes do not pile up on one
+FLAG_WRITES = 0.004  # each one keeps the readers from memory for two seconds
+
+
+class Client:
+    def __init__(self, store, diary, name):
+        self.store, self.diary, self.name = store, diary, name
+        self.chance, self.numbers, self.seen = random.Random(name), itertools.count(), {}
+
+    def note(self, **fields):
+        os.write(self.diary, json.dumps(fields).encode() + b"\n")
+
+    def call(self, op, key, value, function):
+        number = f"{self.name}/{next(self.numbers)}"
+        self.note(id=number, op=op, key=key, value=value, call_ns=time.monotonic_ns())
+        try:
+            out, status = function(timeout=self.chance.choice((0.05, 0.5, 3, 3))), "ok"
+        except OutcomeUnknown:
+            out, status = None, "unknown"
+        except Refused:
+            out, status = None, "fail"
+        out = out.decode() if isinstance(out, bytes) else out
+        self.note(id=number, out=out, status=status, ret_ns=time.monotonic_ns())
+        return out
+
+    def use_key(self):
+        store, chance, round_ = self.store, self.chance, int(time.monotonic() / KEYS_S)
+        key, new = f"plain/{round_}/{chance.randrange(3)}", f"{self.name}:{next(self.numbers)}"
+        kind = chance.choice(("flag", "flag", "get", "get", "set", "cas", "del", "incr", "incr", "count"))
+        if kind == "flag":
+            key = f"flags/{chance.randrange(2)}"
+            kind = "set" if chance.random() < FLAG_WRITES else "get"
+            self.note(is_leased=store._backend.leased_view(b"flags/") is not None)
+        if kind in {"incr", "count"}:
+            key, kind = f"count/{round_}", "get" if kind == "count" else kind
+        if kind == "get":
+            self.seen = {key: self.call("get", key, None, lambda **limit: store.get(key, **limit))}
+        elif kind == "set":
+            self.call("set", key, new, lambda **limit: store.set(key, new.encode(), **limit))
+        elif kind == "cas":
+            old = self.seen.get(key)
+            self.call("cas", key, [old, new], lambda **limit: store.compare_and_set(key, old and old.encode(), new.encode(), **limit))
+        elif kind == "del":
+            self.call("del", key, None, lambda **limit: store.delete(key, **limit))
+        else:
+            self.call("incr", key, 1, lambda **limit: store.increment(key, **limit))
+
+    def use_lock(self):
+        """It notes instants at which it was sure to hold the lock."""
+        try:
+            with self.store.lock("door", ttl=TTL_S, timeout=self.chance.choice((0, 0.3, 2))) as held:
+                for _ in range(self.chance.choice((1, 3, 30))):
+                    at = time.monotonic_ns()
+                    if held.lost.is_set():
+                        break
+                    self.note(token=held.token, at_ns=at, holder=self.name)
+                    time.sleep(0.01)
+        except tenure.TenureError:
+            pass
+        time.sleep(0.1)
+
+    def repeat(self, step):
+        try:
+            while os.getppid() != 1:
+                step()
+                time.sleep(0.004)
+        finally:
+            logging.exception("a client has ended")  # noqa: LOG004, LOG015
+            os._exit(1)
+
+
+def main(url, path, name):
+    tables.KEPT_MS, upkeep.SNAPSHOT_BYTES = 1500, 200_000  # so that frozen instances meet cuts
+    store = tenure.open(url, read_mostly=["flags/"], failover_pause_s=TTL_S)
+    diary = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+    first, second, third = (Client(store, diary, f"{name}.{number}") for number in range(3))
+    threading.Thread(target=second.repeat, args=(second.use_key,)).start()
+    threading.Thread(target=third.repeat, args=(third.use_lock,)).start()
+    first.repeat(first.use_key)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
