@@ -269,12 +269,13 @@ class Demo:
     def _connect(self) -> list[tuple[str, str]]:
         first = self.cluster.members[1]
         ports = [member.redis.rpartition(":")[2] for member in self.cluster.members.values()]
-        told = [("Redis", f"redis-cli -p {ports[0]} incr visits     (any member: {', '.join(ports)})")]
-        told.append(("status", f"tenure status {first.admin}"))
-        told.append(("metrics", f"curl http://{first.admin}/metrics"))
-        told.append(("in a browser", f"http://{first.admin}/"))
-        told.append(("logs and data", str(self.cluster.directory)))
-        return told
+        return [  # a low terminal shows only the first ones
+            ("in a browser", f"http://{first.admin}/"),
+            ("Redis", f"redis-cli -p {ports[0]} incr visits  (or -p {', '.join(ports[1:])})"),
+            ("status", f"tenure status {first.admin}"),
+            ("metrics", f"curl http://{first.admin}/metrics"),
+            ("logs and data", str(self.cluster.directory)),
+        ]
 
     @contextlib.contextmanager
     def _canvas(self) -> Iterator[Callable[[Scene], None]]:
@@ -300,8 +301,8 @@ class Demo:
             return
         console = Console()
         console.print(legend())
-        with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
-            yield lambda scene: live.update(render(scene, console.width), refresh=True)
+        with Live(console=console, auto_refresh=False, vertical_overflow="ellipsis") as live:
+            yield lambda scene: live.update(render(scene, *console.size), refresh=True)
         if not console.is_terminal:
             console.print()  # the last frame ends without a newline
 

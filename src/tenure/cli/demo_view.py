@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rich import box
 from rich.console import Group
 from rich.panel import Panel
+from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
@@ -28,6 +29,8 @@ __all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "
 
 MS = 1_000_000
 WIDE = 100  # terminal width from which explanations are shown
+# The most lines that the picture takes with frames, and the part about a fail-over; each frame has two of them.
+FRAMED_LINES, FAILOVER_LINES = 27, 14
 CALLS = {
     "lease_read": ("lease read", "from the leader's memory", "green"),
     "linearizable_read": ("quorum read", "asks a majority first", "cyan"),
@@ -48,6 +51,7 @@ LEGEND = (
     ("stale read", "A read that misses an acknowledged write. The demo checks for them; there must be none."),
     ("latency", "Half of the calls are faster than the median (p50), and 99 in 100 are faster than p99."),
 )
+GAP = Text()
 DECADES = (1e1, 1e8)  # of the latency scale, in nanoseconds
 
 
@@ -173,13 +177,27 @@ def totals(reports: Sequence[dict[str, Any]]) -> Totals:
 # ------------------------------------------------------------------------------------------------------ for a terminal
 
 
-def render(scene: Scene, width: int = WIDE) -> RenderableType:
-    """The whole picture, for a terminal of `width` cells."""
-    parts: list[RenderableType] = [header(scene), members_panel(scene), latency_panel(scene, wide=width >= WIDE)]
-    if scene.failover is not None:
-        parts.append(failover_panel(scene.failover))
-    parts.append(connect_panel(scene))
-    return Group(*parts)
+def render(scene: Scene, width: int = WIDE, height: int = 100) -> RenderableType:
+    """The whole picture, for a terminal of `width` by `height` cells. It needs at least 80 by 24.
+
+    A picture that is taller than its terminal cannot be redrawn. So a low one has no frames, and shows a fail-over in
+    place of the latencies.
+    """
+    members, latency, connect = members_panel(scene), latency_panel(scene, wide=width >= WIDE), scene.connect
+    failover = [] if scene.failover is None else [failover_panel(scene.failover)]
+    if height > FRAMED_LINES + FAILOVER_LINES * len(failover):
+        return Group(header(scene), members, latency, *failover, connect_panel(connect))
+    if failover:
+        return Group(header(scene), unframed(members), unframed(failover[0]), connect_panel(connect[:1]).renderable)
+    return Group(header(scene), unframed(members), unframed(latency), unframed(connect_panel(connect[:4])))
+
+
+def unframed(panel: Panel) -> Group:
+    """The content of a panel, below a line with its title."""
+    parts = panel.renderable.renderables if isinstance(panel.renderable, Group) else [panel.renderable]
+    below = [Text(str(panel.subtitle), style="dim", no_wrap=True)] if panel.subtitle else []
+    title = Rule(Text(str(panel.title)), align="left", style=panel.border_style)
+    return Group(title, *(part for part in parts if part is not GAP), *below)
 
 
 def legend() -> Panel:
@@ -223,7 +241,7 @@ def members_panel(scene: Scene) -> Panel:
             lease_cell(member),
         )
     return Panel(
-        Group(table, Text(), sums(scene.totals)),
+        Group(table, GAP, sums(scene.totals)),
         title="cluster: a member reads from memory while its lease or grant lasts",
         title_align="left",
         box=box.ROUNDED,
@@ -237,12 +255,12 @@ def sums(total: Totals) -> Table:
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
     lapses = ", ".join(
-        f"{count} by {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
+        f"{count} {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
     )
     stale = Text(str(total.stale), style="bold red" if total.stale else "bold green")
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True, min_width=len("Redis clients"))
-    table.add_column()
+    table.add_column(no_wrap=True)
     table.add_row("reads", reads)
     table.add_row("leases lapsed", lapses or Text("never", style="dim"))
     if total.redis:
@@ -258,7 +276,7 @@ def sums(total: Totals) -> Table:
     return table
 
 
-LAPSES = {"deadline": "deadline (not renewed in time)", "withdrawn": "withdrawal (leadership ended)"}
+LAPSES = {"deadline": "not renewed in time", "withdrawn": "ended with the leadership"}
 ROLE_STYLES = STYLES | {"stopped": "bold red", "down": "bold red", "silent": "yellow"}
 
 
@@ -308,7 +326,7 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
             span_bar(found, style),
         )
     lease, quorum = (scene.latencies.get(kind, {}).get("p50_ns", 0) for kind in ("lease_read", "linearizable_read"))
-    where = f"the first three measured inside member {scene.measured_in}" if scene.measured_in else "not measured yet"
+    where = f"first three timed in member {scene.measured_in}" if scene.measured_in else "not measured yet"
     if lease and quorum:
         where += f"; a lease read costs 1/{quorum / lease:,.0f} of a quorum read"
     return Panel(
@@ -360,7 +378,7 @@ def failover_panel(failover: Failover) -> Panel:
     for since_ns, style, sentence in failover.story():
         story.add_row(Text(f"+{since_ns / MS:,.0f} ms", style="bold"), Text(sentence, style=style))
     return Panel(
-        Group(ruler(failover), story),
+        Group(ruler(failover), GAP, story),
         title="fail-over: the old lease ends before the new one begins",
         title_align="left",
         box=box.ROUNDED,
@@ -395,15 +413,15 @@ def ruler(failover: Failover, width: int = 60) -> Text:
                 marks[cell(at_ns) + i] = letter
     text.append("\n          " + "".join(marks).rstrip() + "\n", style="dim")
     text.append("          ").append("█", style="yellow").append("█", style="green").append(" may read from memory   ")
-    return text.append("▒", style="green").append(" elected, no lease yet\n")
+    return text.append("▒", style="green").append(" elected, no lease yet")
 
 
-def connect_panel(scene: Scene) -> Panel:
+def connect_panel(commands: Sequence[tuple[str, str]]) -> Panel:
     """How to talk to the cluster from another terminal."""
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True)
     table.add_column(style="bold", overflow="fold")
-    for what, command in scene.connect:
+    for what, command in commands:
         table.add_row(what, command)
     return Panel(table, title="try it", title_align="left", box=box.ROUNDED, border_style="dim")
 

@@ -1,9 +1,11 @@
 """`tenure status ADDRESS...`: shows the state of running members.
 
-One address is enough, because each member reports the admin addresses that it knows. Notices and their remedies follow
-the table. `--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was
-committed at that point. A member whose admin address is not known cannot be asked. It is listed as the others see it,
-and if it votes, the leader must be connected to it.
+One address is enough, because each member reports the admin addresses that it knows. The table is followed by the
+meaning of its columns, on standard error so that scripts do not see it, and by notices with their remedies.
+
+`--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was committed at
+that point. A member whose admin address is not known cannot be asked. It is listed as the others see it, and if it
+votes, the leader must be connected to it.
 
 Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
@@ -84,6 +86,8 @@ def status(
         rows = [*reports.items(), *(("-", one) for one in unasked)]
         rows.sort(key=lambda row: row[1].get("member_id", UNKNOWN_ID))
         console.print(status_table(rows, wide=console.width >= WIDE))
+        if any("applied_index" in report for report in reports.values()):
+            click.secho(legend(wide=console.width >= WIDE), dim=True, err=True)
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
@@ -216,6 +220,12 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
     return table
 
 
+def legend(*, wide: bool) -> str:
+    """A line for each column whose name does not explain it."""
+    names = [name for name, _, is_always_shown in COLUMNS if wide or is_always_shown]
+    return "".join(f" {name:<8} {MEANINGS[name]}\n" for name in names if name in MEANINGS)
+
+
 def reads_of(report: Mapping[str, Any]) -> str:
     """How a member answers a linearizable read now. Writes wait for a member with a grant."""
     if report.get("lease_remaining_ns"):
@@ -239,6 +249,18 @@ COLUMNS = (
     ("admin", False, True),
     ("redis", False, False),
 )
+MEANINGS = {
+    "state": "the leader orders all writes, and followers copy them",
+    "term": "rises with each election",
+    "leader": "the member that this one takes for the leader",
+    "commit": "log entries (batches of writes) that a majority has stored",
+    "applied": "log entries that this member's data has; a low number is behind",
+    "lease": "how long the leader may read from memory; it keeps renewing that",
+    "reads": "from memory under a lease or a grant, or by asking a quorum",
+    "lapses": "times that this member's lease has ended since it started",
+    "admin": "the address of its page, /metrics and /health",
+    "redis": "the address for Redis clients and tenure.connect",
+}
 STYLES = {
     "leader": "bold green",
     "follower": "cyan",

@@ -15,6 +15,7 @@ from typing import Literal
 
 import pytest
 from click.testing import CliRunner
+from tests.integration.cli.processes import tenure as tenure_command
 from tests.integration.cli.processes import wait_until
 
 import tenure
@@ -148,6 +149,15 @@ def test_the_status_names_failed_and_late_jobs_and_survives_odd_records(member):
         assert "\njob late: no process has started its next run" in output
         assert metrics(endpoint)[r'tenure_job_running{schedule="\"odd\\\\xff"}'] == 0
         assert ask(endpoint, "/page/run", {"id": b"late".hex()})[0] == 403
+
+
+def test_the_status_explains_its_columns_where_scripts_do_not_read(member):
+    with tenure.admin.serve(member) as endpoint:
+        done = tenure_command("status", f"127.0.0.1:{endpoint.port}")
+    heading, _, row = done.stdout.strip().splitlines()
+    assert "leader" in row
+    explained = [line.split()[0] for line in done.stderr.strip().splitlines()]
+    assert explained == [name for name in heading.split() if name not in ("member", "keys", "up")]
 
 
 def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(service, endpoint):

@@ -63,10 +63,12 @@ def test_the_fail_over_of_a_leader(how):
     assert re.search(r"ok .* the old lease was over at least \d+ ms before member", done.stdout)
 
 
-def test_in_a_terminal_it_draws_a_picture():
+def in_a_terminal(columns, lines, *arguments):
+    """Return all that the demo draws, and the lines of each frame but the last, which the summary follows."""
     master, slave = pty.openpty()
-    fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 60, 140, 0, 0))
-    with subprocess.Popen([*TENURE, "demo", "--seconds", "4"], stdout=slave, stderr=slave, env=environment()) as demo:
+    fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
+    variables = environment() | {"TERM": "xterm", "COLUMNS": str(columns), "LINES": str(lines)}
+    with subprocess.Popen([*TENURE, "demo", *arguments], stdout=slave, stderr=slave, env=variables) as demo:
         os.close(slave)
         drawn = b""
         with contextlib.suppress(OSError):  # the other end is closed
@@ -74,6 +76,26 @@ def test_in_a_terminal_it_draws_a_picture():
                 drawn += part
     os.close(master)
     assert demo.returncode == 0, drawn[-2000:].decode()
+    text = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn.decode())
+    return text, [frame.splitlines() for frame in text.split(" tenure   three members")[1:-1]]
+
+
+def assert_whole(frames, columns, lines):
+    assert max(map(len, frames)) < lines
+    assert all(len(line) <= columns and "…" not in line and "..." not in line for frame in frames for line in frame)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("size", [(80, 24), (80, 42)])
+def test_a_fail_over_fits_the_terminal(size):
+    _, frames = in_a_terminal(*size, "--seconds", "14", "--fail-leader")
+    assert_whole(frames, *size)
+    assert all(part in "".join(frames[-1]) for part in ("leader of term", "follows member", "stale reads", "http://"))
+
+
+def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
+    text, frames = in_a_terminal(80, 24, "--seconds", "4")
+    assert_whole(frames, 80, 24)
     for part in (
         "how to read this",
         "cluster",
@@ -83,7 +105,7 @@ def test_in_a_terminal_it_draws_a_picture():
         "redis-cli -p",
         "✓ 0 stale reads",
     ):
-        assert part in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn.decode())
+        assert part in text
 
 
 @pytest.mark.long(keep=1)

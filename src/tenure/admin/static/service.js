@@ -6,6 +6,7 @@ import { ask, token } from "./session.js";
 
 const SECTIONS = ["schedule", "setting", "limit", "lock"];
 const NEEDS_TOKEN = "here, give this endpoint an admin token.";
+const DATE = { month: "short", day: "numeric", hour: "numeric", minute: "2-digit", timeZoneName: "short" };
 let shown = null;
 let latestRequest = 0;
 
@@ -49,7 +50,7 @@ const troubleFirst = (rows, isTrouble) => [...rows.filter(isTrouble), ...rows.fi
 
 // `now` is the group's date, so a browser with a wrong clock shows the right distances.
 function instant(at, now) {
-  const date = new Date(1000 * at).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  const date = new Date(1000 * at).toLocaleString([], DATE);
   return [at > now ? `in ${span(at - now)}` : `${span(now - at)} ago`, element("span.note.line", date)];
 }
 
@@ -74,7 +75,7 @@ function timetable({ every, tz }) {
 }
 
 function outcome({ state, is_failing, error, duration_s, last_success, process }, now) {
-  const took = duration_s !== null && element("span.note", ` in ${duration(duration_s || 0.001)}`);
+  const took = duration_s !== null && element("span.note", ` after ${duration(duration_s || 0.001)}`);
   const success = element("span.note.line", last_success === null ? "No success is recorded." : `The last success was ${span(now - last_success)} ago.`);
   if (state === "new") return element("span.note", "has not run yet");
   if (state === "done") return [element("span.badge.ok", "succeeded"), took];
@@ -87,7 +88,7 @@ function showSettings({ settings }) {
     [element("code", one.name), element("span.note.line", one.type)],
     [
       one.value === null ? element("span.note", "not set") : element("code", one.value || '""'),
-      one.error && [" ", element("span.badge.bad", "invalid"), element("span.line.bad", one.error[0].toUpperCase() + one.error.slice(1))],
+      one.error && [" ", element("span.badge.bad", "invalid"), element("span.line.bad", one.error.replace(/^the setting .*? is invalid, and its field/, "The field"))],
     ].flat(),
     one.default === null ? element("span.note", one.type ? "none" : "unknown") : element("code", one.default),
     token() && button("Edit", "edit", one),
