@@ -33,6 +33,7 @@ PUBLIC = {
     "tenure.errors",
     "tenure.keeper",
     "tenure.machine",
+    "tenure.prometheus",
     "tenure.sim",
     "tenure.sim.founding",
     "tenure.sim.guards",

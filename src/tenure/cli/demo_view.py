@@ -254,9 +254,7 @@ def sums(total: Totals) -> Table:
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
-    lapses = ", ".join(
-        f"{count} {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
-    )
+    lapses = ", ".join(f"{count} {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count)
     stale = Text(str(total.stale), style="bold red" if total.stale else "bold green")
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True, min_width=len("Redis clients"))

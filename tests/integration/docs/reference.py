@@ -22,8 +22,12 @@ import click
 from tests.ports import free_addresses
 
 import tenure._redis.commands.every
-import tenure._redis.connections.session  # noqa: F401  their rows are in the table then
+import tenure._redis.connections.session
 from tenure import errors
+from tenure._api.services.run_now import run_here
+from tenure._observation.families import text_of
+from tenure._observation.metrics import process_metrics, store_metrics
+from tenure._observation.store_report import StoreReport
 from tenure._redis.table import commands
 from tenure.admin import ask_status
 from tenure.admin.report import metrics_text
@@ -128,9 +132,18 @@ def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
 
 
 def metrics() -> str:
-    """The Prometheus metrics of a member with every feature enabled."""
-    report = full_report()
-    found = re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", metrics_text(report))
+    """The Prometheus metrics of a member with every feature enabled, and those of a process that uses a store."""
+    with tempfile.TemporaryDirectory() as directory, tenure.open(directory) as store:
+        run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
+        store.settings("flags/", dataclasses.make_dataclass("Flags", []))
+        status = StoreReport(store).status()
+        of_process = text_of([*store_metrics(status), *process_metrics(store)])
+    of_member = metrics_text(full_report() | {"schedules": status["schedules"]})
+    return f"{metrics_table(of_member)}\n### Metrics of one process\n\n{metrics_table(of_process)}"
+
+
+def metrics_table(exposition: str) -> str:
+    found = re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", exposition)
     return table(
         ("metric", "type", "labels", "meaning"),
         (

@@ -14,6 +14,7 @@ from tests.slowness import fast_enough, took_less
 
 import tenure
 from tenure._api import codec, codec_python, commands, problems
+from tenure._api.activity import activity_of
 from tenure._api.services import limit_calls, limit_credit, limit_windows
 from tenure._api.services.limit_credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
 from tenure._api.services.limits import Limiter
@@ -269,18 +270,23 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
 
 
 @pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
-def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact):
+def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypatch):
+    monkeypatch.setattr("tenure._api.services.limit_refusals.MAX_POSTED", 0)
+
+    class Idle:
+        attach = view = check = lambda self: None
+
     def outcomes(call, limit, cost, others, unconfirmed, left_s, age_s):
-        limiter, calls = Limiter(SimpleNamespace(attach=lambda: None, view=lambda: None)), []
+        limiter, calls = Limiter(backend := Idle()), []
         limiter._sender.queue = lambda window, is_pressing: calls.append(is_pressing)
         limiter._sender.hurry = lambda window: calls.append("hurry")
         window = limiter._window((commands.key_bytes(key), 60, False), now := now_s())
         window.others, window.end, window.is_end_known, window.seen_at = others, now + left_s, True, now - age_s
         window.grant = Grant(MAX_UNITS, 0, now + 100 - age_s, 0)
         window.passed.add(unconfirmed, 100)
-        limiter._backend.check = lambda: None
+        window.has_refused = True
         decision = getattr(limiter, call)(key, limit, 60, cost, False, exact)
-        state = (window.unconfirmed(), calls)
+        state = (window.unconfirmed(), calls, activity_of(backend).limit_refusals.total)
         return decision if decision is None else (type(decision), *decision[:2], round(decision[2], -2)), state
 
     counts = (-5, 0, 3, 76, 77, 80, 2**63 - 1)

@@ -5,6 +5,8 @@ import json
 import pytest
 from tests.slowness import fast_enough
 
+from tenure._api.services.limit_credit import CLAIM
+
 from .programs import run_program
 
 WORKERS = """
@@ -108,7 +110,7 @@ def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, ad
     """
     assert printed_by(addresses, body) == 77
     assert cluster.leader["tenure:limit:3600000:k"] == b"77"
-    assert cluster.leader._backend.query([b"TENURE.LOCKS"], None) == []
+    assert [name for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None) if name.startswith(CLAIM)] == []
 
 
 @pytest.mark.long(keep=1)

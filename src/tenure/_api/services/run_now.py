@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import time
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -37,7 +38,8 @@ def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
     deadline = deadline_of(timeout_s)
     if reads.read(backend, reads.TTL_MS, [RECORDS + name], timeout_s) is None:
         return False
-    commands.outcome(backend.send(commands.set(REQUESTS + name, b"1", None, None), left_of(deadline)))
+    request = commands.set(REQUESTS + name, b"%d" % (time.time() * 1000), None, None)
+    commands.outcome(backend.send(request, left_of(deadline)))
     return True
 
 
@@ -74,7 +76,7 @@ def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
             seen = reads.read(backend, reads.VALUE, [plan.key], None)
             now_ms, began = backend.date_ms(), now_s()
             last = Record(now_ms, "new") if seen is None else Record.decode(plan.key, seen)
-            record = plan.record(replace(last.next_run(max(now_ms, last.due_ms + 1)), token=lock.token))
+            record = plan.record(replace(last.following(max(now_ms, last.due_ms + 1)), token=lock.token))
             if (written := write(seen, record)) is not None:
                 break
         run, error = Run(date_of(record.due_ms, plan.zone), 1, lock.token, lock.lost, Flag()), None

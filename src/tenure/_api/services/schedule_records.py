@@ -58,7 +58,7 @@ class Record:
         """Whether the last run that has ended has failed."""
         return self.state == "failed" or self.failures_in_a_row > 0
 
-    def next_run(self, due_ms: int) -> Record:
+    def following(self, due_ms: int) -> Record:
         """The record of the first attempt of the following run."""
         return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None)
 

@@ -199,7 +199,7 @@ class Runner:
         is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
         if due_ms is None and not is_asked:
             return (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
-        wanted = last.next_run(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
+        wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
 
     async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
