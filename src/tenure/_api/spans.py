@@ -119,17 +119,24 @@ def query_async(backend: Backend, command: Sequence[bytes], timeout_s: float | N
 
 def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:
     """See `Backend.fence`."""
-    if API not in modules or not must_ask(backend):
+    if API not in modules:
         return backend.fence(deadline)
-    with call(operation.decode()):
+    if (view := backend.view(leased=True)) is not None:
+        return view
+    with fence_span(backend, operation):
         return backend.fence(deadline)
 
 
 def fence_async(backend: Backend, deadline: float | None, operation: bytes) -> Awaitable[View | None]:
     """See `Backend.fence`."""
-    if API not in modules or not must_ask(backend):
-        return backend.fence_async(deadline)
-    return awaited(operation.decode(), backend.fence_async, deadline)
+    return awaited_fence(backend, deadline, operation) if API in modules else backend.fence_async(deadline)
+
+
+async def awaited_fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:
+    if (view := backend.view(leased=True)) is not None:
+        return view
+    with fence_span(backend, operation):
+        return await backend.fence_async(deadline)
 
 
 async def awaited(operation: str, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
@@ -137,9 +144,9 @@ async def awaited(operation: str, function: Callable[..., Awaitable[T]], *argume
         return await function(*arguments)
 
 
-def must_ask(backend: Backend) -> bool:
-    """Whether a fence would leave the process now. That of a backend without a replica does nothing."""
-    return type(backend).fence is not Backend.fence and backend.view(leased=True) is None
+def fence_span(backend: Backend, operation: bytes) -> AbstractContextManager[object]:
+    """The fence of a backend without a replica does nothing. Its query gets the span."""
+    return NO_SPAN if type(backend).fence is Backend.fence else call(operation.decode())
 
 
 def operation_of(request: bytes) -> str:

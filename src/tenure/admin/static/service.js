@@ -59,11 +59,18 @@ function showSchedules({ schedules, now }) {
     [element("code", one.name), element("span.note.line", timetable(one))],
     one.last_run === null ? "never" : instant(one.last_run, now),
     outcome(one, now),
-    one.next_run === null ? "unknown" : [one.is_late && element("strong.warn", "late: due "), ...instant(one.next_run, now)],
+    nextRun(one, now),
     one.is_requested ? element("span.note", "a run is requested") : token() && button("Run now", "run", one),
   ]);
   byId("schedules").hidden = !rows.length;
   show("schedule-rows", table(["Job", "Last run", "Result", "Next run", ""], rows), !token() && element("p.note", `To start a run ${NEEDS_TOKEN}`));
+}
+
+function nextRun({ next_run, state, is_late }, now) {
+  if (next_run === null) return "unknown";
+  if (next_run > now) return instant(next_run, now);
+  if (is_late) return [element("strong.warn", "late: "), "due ", ...instant(next_run, now)];
+  return state === "running" ? "after this one" : "now";
 }
 
 function timetable({ every, tz }) {
