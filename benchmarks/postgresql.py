@@ -137,7 +137,7 @@ def each_s(step: Callable[[], object], count: int) -> Callable[[], float]:
 
 @contextlib.contextmanager
 def processes(kind: type, url: str, *counts: int) -> Iterator[list[Remote]]:
-    started = [Remote(kind, url, count) for count in counts]
+    started = [Remote(kind.__name__, kind, url, count) for count in counts]
     try:
         yield started
     finally:
@@ -146,7 +146,7 @@ def processes(kind: type, url: str, *counts: int) -> Iterator[list[Remote]]:
 
 def together(remotes: list[Remote], name: str, *arguments: object) -> list[Any]:
     with ThreadPoolExecutor(len(remotes)) as pool:
-        return list(pool.map(lambda one: one.call(name, *arguments), remotes))
+        return list(pool.map(lambda one: one.call(name, *arguments, limit_s=300), remotes))
 
 
 def named(url: str) -> str:
@@ -154,18 +154,33 @@ def named(url: str) -> str:
 
 
 def reads(server: Server, url: str) -> None:
-    with tempfile.TemporaryDirectory() as folder, tenure.open(folder) as leader, tenure.open(named(url), read_mostly=["flags/"]) as store:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        tenure.open(folder) as leader,
+        tenure.open(named(url), read_mostly=["flags/"]) as store,
+    ):
         for one in (leader, store):
             one.set_many({f"flags/{number}": b"true" for number in range(1000)})
         while store.get("flags/1") and store._backend.leased_view(b"flags/") is None:
             time.sleep(0.05)
 
         def ns(on: Any, arguments: str) -> Callable[[], float]:
-            return lambda: median(timeit.repeat(f"get('flags/1'{arguments})", globals={"get": on.get}, number=200, repeat=20)) * 5e6
+            return lambda: (
+                median(timeit.repeat(f"get('flags/1'{arguments})", globals={"get": on.get}, number=200, repeat=20))
+                * 5e6
+            )
 
-        found = interleaved({"leader": ns(leader, ""), "leased": ns(store, ""), "aged": ns(store, ", max_age=1")}, 5 * TURNS)
+        found = interleaved(
+            {"leader": ns(leader, ""), "leased": ns(store, ""), "aged": ns(store, ", max_age=1")}, 5 * TURNS
+        )
         for name, label in (("aged", "read with max_age"), ("leased", "read under a prefix lease")):
-            report(label, found[name] / found["leader"], "times", 1.3, f"{found[name]:.0f} ns, on a leader {found['leader']:.0f} ns")
+            report(
+                label,
+                found[name] / found["leader"],
+                "times",
+                1.3,
+                f"{found[name]:.0f} ns, on a leader {found['leader']:.0f} ns",
+            )
 
 
 def calls(server: Server, url: str) -> None:
@@ -187,20 +202,35 @@ def contention(server: Server, url: str) -> None:
     server.set("commit_delay", 2000)
     with processes(Instances, named(url), 8, 8) as ours, processes(Updaters, url, 8, 8) as theirs:
         sides = {"ours": ours, "theirs": theirs}
-        rates = interleaved({name: lambda side=side: sum(together(side, "count_for", LOAD_S / 2)) * 2 / LOAD_S for name, side in sides.items()}, 3)
+        rates = interleaved(
+            {
+                name: lambda side=side: sum(together(side, "count_for", LOAD_S / 2)) * 2 / LOAD_S
+                for name, side in sides.items()
+            },
+            3,
+        )
     detail = f"{rates['ours']:.0f} increments a second against {rates['theirs']:.0f}"
     report("time per write, 16 on one counter", rates["theirs"] / rates["ours"], "times", 1 / 1.5, detail)
     for count in (2, 8) if QUICK else (4, 16, 64):
         with processes(Instances, named(url), count // 2, count // 2) as ours:
             before, writes = sum(together(ours, "statements")), sum(together(ours, "count_for", LOAD_S))
             statements = sum(together(ours, "statements")) - before
-        report(f"statements per write, {count} instances", statements / writes, "", 3, f"{writes / LOAD_S:.0f} writes a second")
+        report(
+            f"statements per write, {count} instances",
+            statements / writes,
+            "",
+            3,
+            f"{writes / LOAD_S:.0f} writes a second",
+        )
     server.set("commit_delay", 0)
 
 
 def prefixes(server: Server, url: str) -> None:
     def first_write_s(readers: int) -> float:
-        with processes(Instances, place := named(server.url), *[readers // 3] * 3) as three, tenure.open(place) as store:
+        with (
+            processes(Instances, place := named(server.url), *[readers // 3] * 3) as three,
+            tenure.open(place) as store,
+        ):
             together(three, "keep_reading")
             times = []
             for _ in range(1 if QUICK else 5):
@@ -235,7 +265,10 @@ def locks(server: Server, url: str) -> None:
         pool, place = stack.enter_context(ThreadPoolExecutor(1)), named(url)
         ours = [stack.enter_context(tenure.open(place)).lock("door") for _ in range(2)]
         theirs = [stack.enter_context(psycopg.connect(url, autocommit=True)) for _ in range(2)]
-        advisory = [[lambda one=one, call=call: one.execute(f"SELECT pg_advisory_{call}(1)") for one in theirs] for call in ("lock", "unlock")]
+        advisory = [
+            [lambda one=one, call=call: one.execute(f"SELECT pg_advisory_{call}(1)") for one in theirs]
+            for call in ("lock", "unlock")
+        ]
         found = interleaved(
             {
                 "ours": lambda: passing_s([one.acquire for one in ours], [one.release for one in ours]),
@@ -259,7 +292,9 @@ def opening(server: Server, url: str) -> None:
         with tenure.open(place.replace(url, server.url)) as store:
             for first in range(0, count, 1000):
                 store.set_many({f"key:{number:09}": b"a value of 20 bytes." for number in range(first, first + 1000)})
-    few, many = interleaved({str(count): lambda place=place: open_s(place) for count, place in places.items()}, 3).values()
+    few, many = interleaved(
+        {str(count): lambda place=place: open_s(place) for count, place in places.items()}, 3
+    ).values()
     report(f"open with {max(places):,} keys, a tenth", many / few, "times", 10, f"{many:.2f} s against {few:.2f} s")
 
 
@@ -281,7 +316,9 @@ def crowd(server: Server, url: str) -> None:
         time.sleep(6 * LOAD_S)
         used_s, sent = processor_s(server) - used_s, sum(together(three, "statements")) - sent
         seconds = time.monotonic() - began
-    report(f"the server under {CROWD} instances", used_s / seconds, "cores", 1, f"{sent / seconds:.0f} statements a second")
+    report(
+        f"the server under {CROWD} instances", used_s / seconds, "cores", 1, f"{sent / seconds:.0f} statements a second"
+    )
 
 
 def growth(server: Server, url: str) -> None:
@@ -305,8 +342,17 @@ def main() -> None:
     parser = options.parser(__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
     with Server(max_connections=CROWD + 100, shared_buffers="128MB") as server:
-        server.sql("SET ROLE app; CREATE TABLE plain (key text PRIMARY KEY, count bigint); INSERT INTO plain VALUES ('a', 0)")
-        command = [sys.executable, "-m", "tests.postgresql_network", str(port := free_port()), str(server.port), str(ONE_WAY_S)]
+        server.sql(
+            "SET ROLE app; CREATE TABLE plain (key text PRIMARY KEY, count bigint); INSERT INTO plain VALUES ('a', 0)"
+        )
+        command = [
+            sys.executable,
+            "-m",
+            "tests.postgresql_network",
+            str(port := free_port()),
+            str(server.port),
+            str(ONE_WAY_S),
+        ]
         with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as relay:
             relay.stdout.readline()
             for name in parser.parse_args().parts or PARTS:

@@ -1,6 +1,6 @@
 """Real PostgreSQL servers and PgBouncers for tests, on loopback. Each has a database `app` that the role `app` owns.
 
-`TENURE_POSTGRESQL` names the folder of PostgreSQL's programs; by default it is Debian's newest.
+`TENURE_POSTGRESQL` names the program `postgres`, beside its tools; by default it is Debian's newest.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def missing(what):
 def programs() -> Path:
     pytest.importorskip("psycopg")
     if given := os.environ.get("TENURE_POSTGRESQL"):
-        return Path(given)
+        return Path(given).parent
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda one: int(one.parts[-3]))
     return found[-1].parent if found else missing("PostgreSQL")
 

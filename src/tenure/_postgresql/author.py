@@ -107,7 +107,9 @@ class Author:
         row.attempt = self._upkeep.attempt_for(ledger, self._copy.driver, row.time_ms)
         answered = [request for request in row.answers if is_known.get(request, True)]
         heeded = draft.heeded - self._looked_at
-        return self._offer(ledger, row, draft.size)._replace(answered=answered, topics=draft.topics, heeded=heeded, posts=sent)
+        return self._offer(ledger, row, draft.size)._replace(
+            answered=answered, topics=draft.topics, heeded=heeded, posts=sent
+        )
 
     def _begin(self) -> tuple[Ledger, Row]:
         ledger, time = self._copy.ledger, self._time
@@ -116,7 +118,9 @@ class Author:
 
     def _offer(self, ledger: Ledger, row: Row, size: int) -> Offer:
         body, from_ms = row.encode(), row.time_ms + row.skew_ms
-        return Offer(body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms(size), carried=row.answers)
+        return Offer(
+            body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms(size), carried=row.answers
+        )
 
     def _post_of(self, call: Call, ledger: Ledger, now_ms: int) -> Post:
         call.arrived_ms = min(call.arrived_ms, now_ms - math.ceil((now_s() - call.began) * 1000))

@@ -190,6 +190,10 @@ class Tables:
         """Create the store, unless another instance is faster (rule 23)."""
         await self._row(WRITING + script(self._address.name).encode(), UPKEEP_S)
 
+    async def drop(self) -> None:
+        """Delete the store with all its data."""
+        await self._row(b"DROP SCHEMA @ CASCADE", UPKEEP_S)
+
     async def server(self) -> Server:
         """Some hosted servers do not tell their timeline."""
         try:

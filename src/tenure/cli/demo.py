@@ -44,6 +44,18 @@ EXIT_INTERRUPTED = 130
 How = Literal["pause", "kill"]
 
 
+def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
+    from tenure.cli.admin_options import ask
+    from tenure.cli.postgresql import database_url
+
+    def show() -> None:
+        from tenure.cli import demo_postgresql
+
+        demo_postgresql.run(database_url(url), seconds, rate, kills_chief=kills_chief)
+
+    ask(show, as_json=False)
+
+
 @click.command("demo")
 @click.option("--seconds", type=click.FloatRange(SHORTEST_S), help="How long to run. [default: until Ctrl-C]")
 @click.option("--fail-leader", is_flag=True, help="Stop the leader halfway and show how another member takes over.")
@@ -62,7 +74,18 @@ How = Literal["pause", "kill"]
 )
 @click.option("--rate", type=click.FloatRange(16, 100_000), default=400.0, show_default=True, help="Calls per second.")
 @click.option("--plain", is_flag=True, help="Print plain lines instead of a live view, as without a terminal.")
-def demo(seconds: float | None, fail_leader: bool, how: How, directory: Path | None, rate: float, plain: bool) -> None:
+@click.option(
+    "--url", metavar="URL", help="Run three instances on this PostgreSQL instead, in a store that it drops again."
+)
+def demo(
+    seconds: float | None,
+    fail_leader: bool,
+    how: How,
+    directory: Path | None,
+    rate: float,
+    plain: bool,
+    url: str | None,
+) -> None:
     """Run a cluster of three members on this machine and show it at work."""
     from tenure.cli.demo_cluster import DemoCluster, DemoFailure
 
@@ -71,6 +94,11 @@ def demo(seconds: float | None, fail_leader: bool, how: How, directory: Path | N
         signal.signal(number, signal.default_int_handler)
     if fail_leader and seconds is not None and seconds < SHORTEST_WITH_FAILURE_S:
         raise click.BadParameter(f"a fail-over needs {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
+    if url is not None:
+        if directory is not None:
+            raise click.UsageError("Give either --dir or --url.")
+        show_postgresql(url, seconds, rate, kills_chief=fail_leader)
+        return
     with contextlib.ExitStack() as stack:
         try:
             if directory is None:
@@ -269,12 +297,13 @@ class Demo:
     def _connect(self) -> list[tuple[str, str]]:
         first = self.cluster.members[1]
         ports = [member.redis.rpartition(":")[2] for member in self.cluster.members.values()]
-        told = [("Redis", f"redis-cli -p {ports[0]} incr visits     (any member: {', '.join(ports)})")]
-        told.append(("status", f"tenure status {first.admin}"))
-        told.append(("metrics", f"curl http://{first.admin}/metrics"))
-        told.append(("in a browser", f"http://{first.admin}/"))
-        told.append(("logs and data", str(self.cluster.directory)))
-        return told
+        return [  # a low terminal shows only the first ones
+            ("in a browser", f"http://{first.admin}/"),
+            ("Redis", f"redis-cli -p {ports[0]} incr visits  (or -p {', '.join(ports[1:])})"),
+            ("status", f"tenure status {first.admin}"),
+            ("metrics", f"curl http://{first.admin}/metrics"),
+            ("logs and data", str(self.cluster.directory)),
+        ]
 
     @contextlib.contextmanager
     def _canvas(self) -> Iterator[Callable[[Scene], None]]:
@@ -300,8 +329,8 @@ class Demo:
             return
         console = Console()
         console.print(legend())
-        with Live(console=console, auto_refresh=False, vertical_overflow="visible") as live:
-            yield lambda scene: live.update(render(scene, console.width), refresh=True)
+        with Live(console=console, auto_refresh=False, vertical_overflow="ellipsis") as live:
+            yield lambda scene: live.update(render(scene, *console.size), refresh=True)
         if not console.is_terminal:
             console.print()  # the last frame ends without a newline
 

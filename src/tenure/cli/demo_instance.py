@@ -51,7 +51,13 @@ class Service:
             for _ in range(READS):
                 self.store.get("flags/colour")
             read_s = (time.perf_counter() - began) / READS
-        return {"flag": flag.decode(), "read_s": read_s, "write_s": self.write_s, "counted": self.counted, "is_chief": self.is_chief}
+        return {
+            "flag": flag.decode(),
+            "read_s": read_s,
+            "write_s": self.write_s,
+            "counted": self.counted,
+            "is_chief": self.is_chief,
+        }
 
 
 def main() -> None:

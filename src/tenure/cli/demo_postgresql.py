@@ -41,7 +41,9 @@ class Instance:
         self.number = number
         self.report: dict[str, Any] = {}
         command = [sys.executable, "-P", "-m", "tenure.cli.demo_instance"]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
+        )
         self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
         threading.Thread(target=self._read, daemon=True).start()
         print(json.dumps([url.database, url.name, rate]), file=self.process.stdin, flush=True)
@@ -85,7 +87,10 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
             show(store, instances, seconds, kills_chief=kills_chief)
         for one in instances:
             one.ask("stop")
-        counted, stored = sum(one.report["counted"] for one in instances), sum(int(store.get(f"count/{one.process.pid}", b"0")) for one in instances)
+        counted, stored = (
+            sum(one.report["counted"] for one in instances),
+            sum(int(store.get(f"count/{one.process.pid}", b"0")) for one in instances),
+        )
         if counted != stored:
             raise TenureError(f"the instances have counted {counted}, but the store has {stored}")
         click.echo(f"\nThe store has each of the {counted:,} increments of the running instances once.")
@@ -102,7 +107,17 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
             one.ask("report")
             role = "chief" if one.report["is_chief"] else "standby"
             read, write = (duration(one.report[name]) for name in ("read_s", "write_s"))
-            click.echo(ROW.format(round(time.monotonic() - began), one.number, role, one.report["flag"], read, write, f"{one.report['counted']:,}"))
+            click.echo(
+                ROW.format(
+                    round(time.monotonic() - began),
+                    one.number,
+                    role,
+                    one.report["flag"],
+                    read,
+                    write,
+                    f"{one.report['counted']:,}",
+                )
+            )
         chiefs = [one for one in instances if one.report["is_chief"]]
         if kills_chief and chiefs and time.monotonic() > began + FAIL_AFTER_S:
             kills_chief = False
@@ -128,7 +143,13 @@ def change_flag(store: PostgresStore, instances: list[Instance], colour: str) ->
 def duration(seconds: float | None) -> str:
     if seconds is None:
         return "-"
-    return f"{seconds * 1e9:.0f} ns" if seconds < 1e-5 else f"{seconds * 1e3:.2f} ms" if seconds < 1 else f"{seconds:.2f} s"
+    return (
+        f"{seconds * 1e9:.0f} ns"
+        if seconds < 1e-5
+        else f"{seconds * 1e3:.2f} ms"
+        if seconds < 1
+        else f"{seconds:.2f} s"
+    )
 
 
 async def drop(address: Address) -> None:

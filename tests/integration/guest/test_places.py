@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 from tests.integration.cli.processes import environment
+from tests.postgresql_server import new_store
 
 import tenure
 
 CASES = [
     (way, disturbance)
-    for way in ("shared", "connect", "open")
+    for way in ("shared", "connect", "open", "postgresql")
     for disturbance in ("interrupt", "collect", "nest", "fork")
     if (way, disturbance) != ("open", "fork")  # a member that is not shared stays with the parent
 ]
@@ -21,7 +22,12 @@ CASES = [
 def check(tmp_path, way, disturbance, places):
     """TENURE_SEED chooses another sample."""
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
-        arguments = [way, disturbance, tmp_path / "data", member.engine.redis_address]
+        arguments = [
+            way,
+            disturbance,
+            new_store() if way == "postgresql" else tmp_path / "data",
+            member.engine.redis_address,
+        ]
         done = subprocess.run(
             [
                 sys.executable,

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 
 import pytest
 from tests.integration.hosts.judge import Judge
 from tests.integration.hosts.table import HOSTS, gunicorn
 from tests.integration.sharing.workers import until
+from tests.postgresql_server import new_store
 
 import tenure
 
@@ -27,16 +29,28 @@ def connect(directory):
         yield {"call": "connect", "arguments": [member.engine.redis_address], "options": {}}
 
 
-STORES = {"shared": shared, "connect": connect}
+@contextlib.contextmanager
+def postgresql(directory, **options):
+    yield {"call": "open", "arguments": [new_store()], "options": options}
+
+
+STORES = {
+    "shared": shared,
+    "connect": connect,
+    "postgresql": postgresql,
+    "shared-postgresql": partial(postgresql, shared=True),
+}
+
+
+def marks_of(name, kind):
+    if (name, kind) in IN_EVERY_SHARE:
+        return [pytest.mark.every_share]
+    return [pytest.mark.no_share] if "postgresql" in kind and (name, "shared") not in IN_EVERY_SHARE else []
 
 
 @pytest.mark.parametrize(
     ("name", "kind"),
-    [
-        pytest.param(name, kind, marks=[pytest.mark.every_share] if (name, kind) in IN_EVERY_SHARE else [])
-        for name in HOSTS
-        for kind in STORES
-    ],
+    [pytest.param(name, kind, marks=marks_of(name, kind)) for name in HOSTS for kind in STORES],
 )
 def test_the_application_is_a_good_guest(tmp_path, name, kind):
     host = HOSTS[name]

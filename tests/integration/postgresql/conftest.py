@@ -26,6 +26,8 @@ def own_place(stack):
     return Place(stack.enter_context(Server()), stack)
 
 
-@pytest.fixture(params=[pytest.param(False, id="with the rule"), pytest.param(True, id="without", marks=pytest.mark.long)])
+@pytest.fixture(
+    params=[pytest.param(False, id="with the rule"), pytest.param(True, id="without", marks=pytest.mark.long)]
+)
 def broken(request):
     return request.param

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import subprocess
 import urllib.request
 
@@ -16,11 +17,11 @@ from tests.postgresql_server import url_of
 
 import tenure
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(180)]
 
 
 def output(*arguments):
-    done = command(*map(str, arguments))
+    done = command(*map(str, arguments), timeout=90)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -37,7 +38,10 @@ def test_keys_locks_and_status(place):
     assert "rows in the log" in shown
     assert json.loads(output("status", "--json", url))["keys"] == 1
     assert "is already" in output("postgresql", "upgrade", "--url", url)
-    for failing, cause in ((url_of(place.server.port, "guarded:wrong-s3cret"), "password"), (url_of(free_port()), "reached")):
+    for failing, cause in (
+        (url_of(place.server.port, "guarded:wrong-s3cret"), "password"),
+        (url_of(free_port()), "reached"),
+    ):
         done = command("status", failing, "--timeout", "0.5")
         assert done.returncode == 1
         assert cause in done.stdout + done.stderr
@@ -61,20 +65,27 @@ def test_the_page_and_its_metrics(place):
         try:
             address = page.stdout.readline().strip()
             texts = {}
-            for path in ("", "v1/group", "metrics", "health"):
+            for path in ("", "page/group", "metrics", "health"):
                 with urllib.request.urlopen(address + path) as response:
                     texts[path] = response.read().decode()
         finally:
             page.terminate()
     assert page.returncode == 0
-    assert place.name in texts["v1/group"]
+    assert place.name in texts["page/group"]
     assert "\ntenure_keys 1\n" in texts["metrics"]
     for name in ("copy_age_seconds", "statements_total", "conflicts_total", "epochs_total", "log_rows", "tables_bytes"):
         assert f"\ntenure_postgresql_{name} " in texts["metrics"]
 
 
+def test_the_demo_shows_three_instances_and_leaves_nothing(place):
+    shown = output("demo", "--url", place.server.url, "--seconds", "12", "--fail-leader")
+    assert re.search(r"is killed.* chief .*has each of the [1-9][\d,]* increments", shown, re.DOTALL), shown
+    assert "No instance read the old one afterwards" in shown
+    assert max(map(len, shown.splitlines()[1:])) < 100
+    assert not place.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
+
+
 @pytest.mark.every_share
-@pytest.mark.timeout(180)
 def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(place, stack, tmp_path):
     tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
 
@@ -100,7 +111,9 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
         for number in members:
             output("restore", file, tmp_path / f"{number}", "--id", number, "--members", "1,2,3")
         for number in members:
-            store = tenure.open(tmp_path / f"{number}", cluster="tenure", member_id=number, members=members, admin=admin)
+            store = tenure.open(
+                tmp_path / f"{number}", cluster="tenure", member_id=number, members=members, admin=admin
+            )
             running.enter_context(store)
         visit(store)
         output("backup", file := next(files), "--admin", admin[3])

@@ -188,7 +188,9 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
             for _ in range(3):
                 store["doomed"] = b""
                 versions.append(store.snapshot().version)
-                place.sql("DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)")
+                place.sql(
+                    "DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)"
+                )
                 assert store.get("doomed") is None
                 time.sleep(0.1)
         finally:

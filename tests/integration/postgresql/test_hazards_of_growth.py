@@ -49,7 +49,9 @@ def test_p19_the_first_write_after_a_cut_has_a_known_outcome(place, monkeypatch,
 def test_p05_an_old_instance_does_not_append_into_the_cut_part(place, broken):
     unused, busy = place.open(), place.open()
     if broken:
-        place.rewrite("exchange_1", f'FROM "{place.schema}".log WHERE n = after AND hash = decode(previous, \'base64\') ON', "ON")
+        place.rewrite(
+            "exchange_1", f"FROM \"{place.schema}\".log WHERE n = after AND hash = decode(previous, 'base64') ON", "ON"
+        )
         place.rewrite("exchange_1", "IF NOT FOUND THEN", "IF false THEN")
     cut_log(place, busy)
     unused["key"] = b"written"
@@ -60,19 +62,26 @@ def test_p05_an_old_instance_does_not_append_into_the_cut_part(place, broken):
 def test_a_later_author_repeats_a_snapshot_that_has_failed(place):
     network = place.network()
     first, later = place.open(network), place.open()
-    happened = network.once("lose", b"INSERT INTO \"%b\".snapshots" % place.schema.encode())
+    happened = network.once("lose", b'INSERT INTO "%b".snapshots' % place.schema.encode())
     until(lambda: first.set("ballast", os.urandom(60_000)) or time.sleep(0.01) or happened.is_set())
     first.close()
     assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
     time.sleep(0.2)
     later["key"] = b""
-    until(lambda: place.count("snapshots") == 2 and place.sql("SELECT id FROM @.pieces") == place.sql("SELECT id FROM @.snapshots WHERE n > 0"))
+    until(
+        lambda: (
+            place.count("snapshots") == 2
+            and place.sql("SELECT id FROM @.pieces") == place.sql("SELECT id FROM @.snapshots WHERE n > 0")
+        )
+    )
 
 
 @pytest.mark.long
 def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
     worker = place.worker()
-    worker.do("store['large'] = bytes(8 << 20); store['large'] = bytes(6 << 20); store['large'] = bytes(5 << 20); store['small'] = b''")
+    worker.do(
+        "store['large'] = bytes(8 << 20); store['large'] = bytes(6 << 20); store['large'] = bytes(5 << 20); store['small'] = b''"
+    )
     assert worker.finish() == 0
     assert place.count("snapshots") > 1
     assert len(place.open()["large"]) == 5 << 20
@@ -112,8 +121,12 @@ def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken
 def test_p16_a_long_transaction_makes_no_poll_dearer(place, broken):
     store = place.open()
     if broken:  # as with one row that names the end of the log
-        place.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; UPDATE @.snapshots SET made_ms = now_ms WHERE n = 0;")
-        place.rewrite("tail_1", "IF pg_is_in_recovery()", "PERFORM FROM @.snapshots WHERE n = 0; IF pg_is_in_recovery()")
+        place.rewrite(
+            "exchange_1", "fate := 'won';", "fate := 'won'; UPDATE @.snapshots SET made_ms = now_ms WHERE n = 0;"
+        )
+        place.rewrite(
+            "tail_1", "IF pg_is_in_recovery()", "PERFORM FROM @.snapshots WHERE n = 0; IF pg_is_in_recovery()"
+        )
 
     def pages_of_a_poll():
         ledger = store._backend.instance.copy.ledger

@@ -85,7 +85,9 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
     worker = place.worker(network, launcher, "read_mostly=['flags/']")
     if broken:
         worker.do("from tenure._postgresql import copy; store._backend.clock_may_stop = False")
-        worker.do("was = copy.Copy.confirm; copy.Copy.confirm = lambda self, sent: was(self, sent._replace(wall_ns=1 << 62))")
+        worker.do(
+            "was = copy.Copy.confirm; copy.Copy.confirm = lambda self, sent: was(self, sent._replace(wall_ns=1 << 62))"
+        )
     worker.do("store['flags/a'] = b'old'; held = store.lock('door', ttl=30).acquire()")
     until(lambda: worker.do("store.get('flags/a') and store._backend.leased_view(b'flags/') is not None"))
     worker.do("store.get('elsewhere')")

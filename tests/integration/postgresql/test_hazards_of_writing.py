@@ -131,7 +131,9 @@ def test_p06_an_older_release_leaves_a_newer_post_alone(place, monkeypatch, brok
     if broken:
         monkeypatch.setattr(rows, "RELEASE", rows.RELEASE + 1)
     assert [store.increment("own") for _ in range(3)] == [1, 2, 3]
-    answered = {one for (body,) in place.sql("SELECT body FROM @.log WHERE n > 0") for one in rows.Row.decode(body).answers}
+    answered = {
+        one for (body,) in place.sql("SELECT body FROM @.log WHERE n > 0") for one in rows.Row.decode(body).answers
+    }
     assert store["known"] == b"1"
     assert (101 in answered) == broken
 
@@ -180,7 +182,11 @@ def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(place, monkey
 def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
     writer, reader = place.open(), place.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
-    place.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; IF answered = '{}' AND length(new_body) < 70 THEN PERFORM pg_sleep(0.5); END IF;")
+    place.rewrite(
+        "exchange_1",
+        "fate := 'won';",
+        "fate := 'won'; IF answered = '{}' AND length(new_body) < 70 THEN PERFORM pg_sleep(0.5); END IF;",
+    )
     assert timed(writer.set, "flags/a", b"new") > 0.5 + 1.125
 
 

@@ -35,7 +35,11 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(plac
     until(lambda: judge.get("count"))
     first.kill()
     (keeper,) = until(lambda: keepers(folder))
-    until(lambda: b"keeper" in (command := Path(f"/proc/{keeper}/cmdline").read_bytes()) and PASSWORD.encode() not in command)
+    until(
+        lambda: (
+            b"keeper" in (command := Path(f"/proc/{keeper}/cmdline").read_bytes()) and PASSWORD.encode() not in command
+        )
+    )
     before = judge["count"]
     until(lambda: judge["count"] != before or before == b"1200")
     os.kill(keeper, signal.SIGKILL)

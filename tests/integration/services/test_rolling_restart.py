@@ -20,7 +20,7 @@ import pytest
 from tests.integration.cli import processes
 from tests.integration.cli.processes import environment, wait_until
 from tests.ports import free_addresses
-from tests.slowness import took_less
+from tests.slowness import fast_enough, took_less
 
 import tenure
 from tenure._api.services.schedule_records import Record
@@ -180,7 +180,7 @@ def check_limits(service):
         counts.append(passed := sum(one["passed"] for one in workers))
         assert passed <= LIMIT + len(workers) * LIMIT // 10
         assert passed >= LIMIT or not any(one["refused"] for one in workers)
-    assert statistics.median(counts) >= LIMIT, "the load reaches the limit"
+    fast_enough(statistics.median(counts) >= LIMIT, "the load has not reached the limit")
     for asked in service.windows("exact"):
         assert sum(one["allowed"] for one in asked) == min(len(asked), EXACT_LIMIT)
     return max(counts)

@@ -57,7 +57,12 @@ class Client:
             self.call("set", key, new, lambda **limit: store.set(key, new.encode(), **limit))
         elif kind == "cas":
             old = self.seen.get(key)
-            self.call("cas", key, [old, new], lambda **limit: store.compare_and_set(key, old and old.encode(), new.encode(), **limit))
+            self.call(
+                "cas",
+                key,
+                [old, new],
+                lambda **limit: store.compare_and_set(key, old and old.encode(), new.encode(), **limit),
+            )
         elif kind == "del":
             self.call("del", key, None, lambda **limit: store.delete(key, **limit))
         else:

@@ -19,7 +19,9 @@ class Verdict:
 
     def __str__(self):
         counts = ", ".join(f"{count:,} {name}" for name, count in sorted(self.counts.items()))
-        return "\n".join([f"{self.answered:,} answered operations; {counts}", *(self.complaints or ["all is explained"])])
+        return "\n".join(
+            [f"{self.answered:,} answered operations; {counts}", *(self.complaints or ["all is explained"])]
+        )
 
 
 def judge(folder, faults) -> Verdict:
@@ -38,10 +40,16 @@ def judge(folder, faults) -> Verdict:
     ]
     statuses = collections.Counter(one.status for one in history)
     verdict.answered = statuses["ok"]
-    verdict.counts |= {"refused": statuses["fail"], "unknown": statuses["unknown"], "grants": len({one[1] for one in holds})}
+    verdict.counts |= {
+        "refused": statuses["fail"],
+        "unknown": statuses["unknown"],
+        "grants": len({one[1] for one in holds}),
+    }
     report = linearizability.check(history)
     if report.verdict is not linearizability.Verdict.LINEARIZABLE:
-        verdict.complaints.append(report.violation.render() if report.violation else f"undecided: {report.undecided_keys}")
+        verdict.complaints.append(
+            report.violation.render() if report.violation else f"undecided: {report.undecided_keys}"
+        )
     for before, after in itertools.pairwise(sorted(holds)):
         if after[1] < before[1] or (after[1] == before[1] and after[2] != before[2]):
             verdict.complaints.append(f"the lock had two holders: {before} and {after}")

@@ -202,7 +202,7 @@ class Runner:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # Where writes are dear, most processes should read that the run has begun, and not compete for it.
             return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
-        wanted = last.next_run(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
+        wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
 
     async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
