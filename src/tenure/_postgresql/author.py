@@ -153,8 +153,7 @@ class Author:
     def _has_duty(self, ledger: Ledger, row: Row) -> bool:
         if self.raises_kinds and ledger.kinds < KINDS:
             row.kinds = KINDS
-        is_saving = self._upkeep.is_snapshot_missing and not self._upkeep.is_busy
-        return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or is_saving
+        return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._upkeep.is_snapshot_missing
 
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
         """Answer a call, or set when it is due. Returns the topic under which it must be posted now."""

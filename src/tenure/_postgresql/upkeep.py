@@ -47,6 +47,7 @@ class Upkeep:
         self._tables = tables
         self._measured_at = -MEASURE_S
         self._chores: collections.deque[AsyncIterator[None]] = collections.deque()
+        self._saving: AsyncIterator[None] | None = None
         self._posts = 0  # since the last sweep
         self._swept_at = -SWEEP_S
         self._swept_ms = 0  # so that a sweep does not visit the rows that a long transaction keeps from vacuum
@@ -58,7 +59,7 @@ class Upkeep:
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
         """Return `Row.attempt` for the next row."""
-        if self._chores:
+        if self._saving in self._chores:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):
             return True
@@ -68,7 +69,8 @@ class Upkeep:
         """Write a snapshot of the last row."""
         self.is_snapshot_missing = False
         snapshot = Snapshot(ledger.number, ledger.hash, new_id(), 0, ledger.summary().encode())
-        self._chores += (self._save(snapshot, driver.dump()), self._cut())
+        self._saving = self._save(snapshot, driver.dump())
+        self._chores += (self._saving, self._cut())
 
     def check(self, attempted: int) -> None:
         """See whether a snapshot has followed the attempt of that row."""
@@ -112,6 +114,7 @@ class Upkeep:
     def give_up(self) -> None:
         """Drop all work."""
         self._chores.clear()
+        self._saving = None
 
     async def _save(self, snapshot: Snapshot, pieces: Iterable[bytes]) -> AsyncIterator[None]:
         for piece in pieces:
@@ -121,7 +124,8 @@ class Upkeep:
         self.snapshots += 1
 
     async def _check(self, attempted: int) -> AsyncIterator[None]:
-        self.is_snapshot_missing = (await self._tables.newest_snapshot()).number < attempted
+        newest = await self._tables.newest_snapshot()
+        self.is_snapshot_missing = newest.number < attempted and self._saving not in self._chores
         yield
 
     async def _cut(self) -> AsyncIterator[None]:

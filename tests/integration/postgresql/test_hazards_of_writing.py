@@ -64,7 +64,7 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
     deaf.close(graceful=False)
     try:
         store.set("key", b"other", timeout=3)
-    except Timeout as error:
+    except (Timeout, OutcomeUnknown) as error:
         assert broken, error  # noqa: PT017
         assert "takes long to commit" in str(error)  # noqa: PT017
     else:

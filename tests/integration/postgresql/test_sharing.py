@@ -24,12 +24,12 @@ def connections(place):
 @pytest.mark.every_share
 def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
     url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
+    judge = place.open()
     first, *workers = (place.worker(url, arguments="shared=True") for _ in range(4))
     assert {worker.do("store.get('count'), store.holder_pid") for worker in workers} == {(None, first.pid)}
     assert connections(place) == 1
     assert set.intersection(*(mapped_stores(worker.pid) for worker in (first, *workers)))
     folder = Path(first.do("str(store._backend._link.directory.path)"))
-    judge = place.open()
     for worker in workers:
         worker.order(COUNT)
     until(lambda: judge.get("count"))
