@@ -65,6 +65,7 @@ nav:
       - python-api.md
       - guarantees.md
       - workers.md
+      - postgresql.md
       - recipes.md
   - Build:
       - transactions-and-locks.md
@@ -93,6 +94,7 @@ nav:
       - internals/membership.md
       - internals/testing.md
       - internals/model.md
+      - internals/postgresql-model.md
       - internals/simulator.md
       - internals/testing-faults.md
       - internals/fuzzing.md
@@ -117,3 +119,4 @@ nav:
           - internals/design/0017-limits-and-schedules.md
           - internals/design/0018-a-good-guest.md
           - internals/design/0019-grants.md
+          - internals/design/0020-postgresql.md

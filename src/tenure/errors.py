@@ -390,9 +390,9 @@ class StateDiverged(MemberFailed):
 
 
 class Unauthorized(Refused):
-    """The admin endpoint needs a token, and the request had none or a wrong one.
+    """A token for the admin endpoint is missing or wrong, or PostgreSQL refuses the role.
 
-    Pass the token's file with `--token-file`, or set `TENURE_ADMIN_TOKEN`.
+    Pass the token's file with `--token-file`, or set `TENURE_ADMIN_TOKEN`. For PostgreSQL, do what the message says.
     """
 
     code = "unauthorized"
@@ -470,7 +470,7 @@ class ForeignCluster(StorageError):
 
 
 class NewerFormat(StorageError):
-    """A newer version of tenure wrote this directory.
+    """A newer version of tenure wrote this directory, or this store in PostgreSQL.
 
     Start the member with the newer version. This version reads formats up to `supported`; the directory has format
     `found`.
@@ -506,7 +506,7 @@ class OlderFormat(StorageError):
 class DiskFull(StorageError):
     """The disk has no space left for the log. Acknowledged writes are safe.
 
-    Free some space, then restart the member.
+    Free some space, then restart the member. A store in PostgreSQL goes on by itself.
     """
 
     code = "disk_full"

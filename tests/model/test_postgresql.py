@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from tests.model.postgresql.rules import NOT_REACHED, RULES
 from tests.model.postgresql.world import first_fault
 
 # The first schedule that fails without the rule, as `python -m tests.model.postgresql` prints it.
@@ -16,7 +17,7 @@ SEEDS = {
 
 
 @pytest.mark.long(keep=2)
-@pytest.mark.parametrize("rule", SEEDS)
+@pytest.mark.parametrize("rule", [name for name in RULES if name not in NOT_REACHED])
 def test_a_schedule_fails_only_without_its_rule(rule):
     assert first_fault([SEEDS[rule]], rule) is not None
     assert first_fault([SEEDS[rule]]) is None

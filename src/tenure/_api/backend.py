@@ -74,12 +74,14 @@ class Backend(ABC):
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
         may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
         clock_may_stop: whether a freeze of its processes may stop the lease clock. The wall clock then counts, too.
+        is_polled: whether its replica follows the group only while reads ask for that.
         write_pause_s: between two writes that nobody waits for, where each one costs all processes something.
     """
 
     lease_source: tuple[Any, Any] = (None, None)
     may_block_a_loop = False
     clock_may_stop = False
+    is_polled = False
     write_pause_s = 0.0
 
     @abstractmethod

@@ -48,7 +48,7 @@ class Author:
         self._looked_at: frozenset[int] = frozenset()  # the locks whose waiters are among them
         self._is_crowded = False
         self._heard_at = -math.inf
-        self._date_differs_ms: int | None = None  # since when
+        self._date_differs: tuple[int, int] | None = None  # which offset, and since when
 
     def hear(self, offer: Offer | None, reply: Reply) -> None:
         """Note the reply to a statement."""
@@ -88,7 +88,7 @@ class Author:
         """Return what to send for these writes, if anything. It also sets when each needs the next statement."""
         now = now_s()
         tends = now < self._heard_at + JUST_NOW_S or self._upkeep.is_snapshot_missing
-        if not own and not tends:
+        if not own and not (tends and self._may_have_duty()):
             return None
         if self._is_crowded and any(call.due_at <= now for call in own):
             return Offer()
@@ -118,9 +118,7 @@ class Author:
 
     def _offer(self, ledger: Ledger, row: Row, size: int) -> Offer:
         body, from_ms = row.encode(), row.time_ms + row.skew_ms
-        return Offer(
-            body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms(size), carried=row.answers
-        )
+        return Offer(body, chained(ledger.hash, body), from_ms, from_ms + self._time.slack_ms(size), row=row)
 
     def _post_of(self, call: Call, ledger: Ledger, now_ms: int) -> Post:
         call.arrived_ms = min(call.arrived_ms, now_ms - math.ceil((now_s() - call.began) * 1000))
@@ -145,10 +143,20 @@ class Author:
     def _is_date_wrong(self, ledger: Ledger, now_ms: int) -> bool:
         """The date follows the database's clock, once a step has lasted for a while."""
         if abs(ledger.last.skew_ms - self._copy.driver.offset_ms) <= DATE_TOLERANCE_MS:
-            self._date_differs_ms = None
-        elif self._date_differs_ms is None:
-            self._date_differs_ms = ledger.last.time_ms
-        return self._date_differs_ms is not None and now_ms - self._date_differs_ms >= DATE_PATIENCE_MS
+            self._date_differs = None
+            return False
+        if self._date_differs is None or self._date_differs[0] != self._copy.driver.offset_ms:
+            self._date_differs = (self._copy.driver.offset_ms, ledger.last.time_ms)
+        return now_ms - self._date_differs[1] >= DATE_PATIENCE_MS
+
+    def _may_have_duty(self) -> bool:
+        """A quick look, since the last caller waits for the GIL meanwhile."""
+        copy, time = self._copy, self._time
+        assert copy.ledger is not None
+        skew_ms = copy.ledger.last.skew_ms
+        is_timely = skew_ms == time.skew_ms and abs(skew_ms - copy.driver.offset_ms) <= DATE_TOLERANCE_MS
+        is_asked = self.raises_kinds or self._upkeep.is_snapshot_missing or copy.leases.lacks_any(copy.ledger)
+        return not is_timely or is_asked or copy.driver.due_ms <= time.clock_ms() - skew_ms - OVERDUE_MS
 
     def _has_duty(self, ledger: Ledger, row: Row) -> bool:
         if self.raises_kinds and ledger.kinds < KINDS:

@@ -49,7 +49,7 @@ class Local(NamedTuple):
 class InstanceBackend(Backend):
     """A forked child makes an instance of its own on first use."""
 
-    clock_may_stop = True
+    clock_may_stop = is_polled = True
     write_pause_s = WRITE_PAUSE_S
 
     def __init__(self, terms: Terms, timeout_s: float) -> None:
@@ -172,6 +172,7 @@ class InstanceBackend(Backend):
     def watched_view(self) -> View:
         """See `Backend`."""
         local = self._local()
+        local.instance.check()
         self._cell.use.accept(WATCHED_AGE_S)
         local.refresher.notice()
         return local.view

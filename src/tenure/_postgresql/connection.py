@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
+from tenure._postgresql.naps import Nap
 from tenure._postgresql.troubles import UNREACHABLE, Trouble, of_statement, one_line
-from tenure._process.background import background, settle
+from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 
@@ -47,7 +48,8 @@ class Connection:
         self._pq.nonblocking = 1
         self._socket = self._pq.socket
         self._loop = asyncio.get_running_loop()
-        self._ready: asyncio.Future[bool] | None = None
+        self._nap = Nap()
+        self._is_busy = False
         self._loop.add_reader(self._socket, self._notice)
         this_process().let_go_in_children(self, self._socket, close_copy)
 
@@ -66,11 +68,13 @@ class Connection:
         """It may be repeated."""
         if self.is_open:
             self.is_open = False
+            self._nap.close()
             self._loop.remove_reader(self._socket)
             self._connection.close()
 
     async def run(self, text: bytes, silence_s: float = SILENCE_S) -> PGresult | None:
         """Return the last result that has rows."""
+        self._is_busy = True
         try:
             found, failure = await self._results(text, silence_s + len(text) / BYTES_PER_S)
         except BaseException as error:
@@ -78,6 +82,7 @@ class Connection:
             if isinstance(error, psycopg.Error):
                 raise Trouble(f"the connection was lost ({one_line(str(error))}): {UNREACHABLE}") from None
             raise
+        self._is_busy = False
         if self._pq.status != ConnStatus.OK:
             self.close()
         if failure is not None:
@@ -104,24 +109,16 @@ class Connection:
                 failure = failure or result
 
     async def _wait(self, silence_s: float) -> None:
-        self._ready = ready = self._loop.create_future()
-        timer = self._loop.call_later(silence_s, settle, ready, ready.set_result, False)
-        try:
-            if not await ready:
-                raise Trouble(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")
-        finally:
-            timer.cancel()
-            self._ready = None
+        if not await self._nap.take(silence_s):
+            raise Trouble(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")
         self._pq.consume_input()
 
     def _notice(self) -> None:
-        if self._ready is None:
+        if not self._nap.end() and not self._is_busy:
             try:
                 self._pq.consume_input()
             except psycopg.Error:
                 self.close()
-        elif not self._ready.done():
-            self._ready.set_result(True)
 
 
 def trouble_of(failure: PGresult, *, is_open: bool) -> Trouble:

@@ -76,9 +76,9 @@ class Copy:
         self.shown.confirm(0, 0)
         self.leases.withdraw(self.shown)
 
-    def apply(self, body: bytes) -> Row:
+    def apply(self, body: bytes, decoded: Row | None = None) -> Row:
         """Apply the next row. Raises `Unknown`."""
-        ledger, row = self.ledger, Row.decode(body)
+        ledger, row = self.ledger, decoded or Row.decode(body)
         assert ledger is not None
         try:
             if row.epoch is not None and row.epoch.version != self.driver.version:  # else this is a second attempt

@@ -18,6 +18,7 @@ from tenure._postgresql import clock
 from tenure._postgresql.author import Author
 from tenure._postgresql.calls import Calls, new_id
 from tenure._postgresql.copy import Copy
+from tenure._postgresql.naps import Nap
 from tenure._postgresql.rows import FORMAT, Unknown
 from tenure._postgresql.servers import Servers
 from tenure._postgresql.tables import Tables
@@ -90,7 +91,7 @@ class Instance:
         self._failures = 0  # in a row
         self._retry_at = self._append_at = 0.0
         self._task: asyncio.Task[None] | None = None
-        self._rest: asyncio.Future[None] | None = None
+        self._nap = Nap()
 
     def add(self, call: Call) -> None:
         """Serve a call."""
@@ -106,6 +107,11 @@ class Instance:
         """See `Calls.forsake`."""
         self.calls.forsake(call)
         self._wake()
+
+    def check(self) -> None:
+        """Raise the error of an instance that has stopped for good. Any thread."""
+        if self._end is not None:
+            raise self._end()
 
     def measure(self) -> None:
         """Have `Upkeep.size` renewed, if the server answers."""
@@ -155,8 +161,8 @@ class Instance:
     def _wake(self) -> None:
         if self._task is None and self._end is None:
             self._task = background().spawn(self._serve())
-        elif self._rest is not None and not self._rest.done():
-            self._rest.set_result(None)
+        else:
+            self._nap.end()
 
     async def _serve(self) -> None:
         try:
@@ -168,20 +174,11 @@ class Instance:
                     return
                 if self.copy.shown.tidy():
                     pause_s = 0
-                await self._sleep(pause_s)
+                await self._nap.take(pause_s)
         finally:
             self._task = None
+            self._nap.close()
             self.tables.disconnect()
-
-    async def _sleep(self, pause_s: float) -> None:
-        loop = asyncio.get_running_loop()
-        self._rest = loop.create_future()
-        timer = loop.call_later(pause_s, self._wake)
-        try:
-            await self._rest
-        finally:
-            timer.cancel()
-            self._rest = None
 
     async def _try_step(self) -> float:
         try:
@@ -327,7 +324,7 @@ class Instance:
                 call.has_lost |= has_lost
                 call.posted_at = now_s() if request in posted else call.posted_at
         for call in first:
-            if call.id not in posted and not (reply.has_won and call.id in offer.carried):
+            if call.id not in posted and not (reply.has_won and call.id in offer.carried()):
                 call.mark_unsent()
         if posted:
             self.upkeep.note_posts(len(posted), reply.clock_ms)
@@ -352,8 +349,9 @@ class Instance:
         assert ledger is not None
         attempt, answers = ledger.attempt, {}
         try:
-            for body in [offer.body] if offer is not None and reply.has_won else reply.bodies():
-                row = self.copy.apply(body)
+            own = offer if offer is not None and reply.has_won else None
+            for body in reply.bodies() if own is None else [own.body]:
+                row = self.copy.apply(body, own and own.row)
                 answers.update(row.answers)
                 self.counts["rows"] += 1
                 self.counts["epochs"] += row.epoch is not None

@@ -90,6 +90,10 @@ class Leases:
         """How long a closing prefix may still be read from memory somewhere. At 0, it may be opened (rule 15)."""
         return max(0, self._closing_seen_ns[prefix] + record.lease_ms * leases * 1e6 - now_ns()) / 1e9
 
+    def lacks_any(self, ledger: Ledger) -> bool:
+        """Whether a prefix that readers have ever wanted is not leased."""
+        return any(prefix not in ledger.prefixes or not ledger.prefixes[prefix].is_leased for prefix in self._wanted_ns)
+
     def for_readers(self, ledger: Ledger, driver: Driver) -> dict[bytes, Prefix]:
         """Return the changes that this instance's readers need (rule 16)."""
         changes: dict[bytes, Prefix] = {}

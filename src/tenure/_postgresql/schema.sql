@@ -118,7 +118,8 @@ BEGIN
          WHERE p[1] <> '0' OR fate IN ('beaten', 'mistimed');
     END IF;
     -- A winner's answer leaves before the commit. It must fit into the socket, or a frozen client would hold up all others.
-    IF new_body <> '' OR new_posts = '' THEN
+    PERFORM FROM {schema}.posts WHERE topic = 0 AND until_ms BETWEEN now_ms AND now_ms + 5000 AND owner <> author LIMIT 1;
+    IF FOUND AND (new_body <> '' OR new_posts = '') THEN
         SELECT coalesce(string_agg(body, ',') FILTER (
                    WHERE upto <= 24000 OR fate <> 'won' AND upto - octet_length(body) < 2000000), ''), max(upto)
           INTO posted, posted_bytes

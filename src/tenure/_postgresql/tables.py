@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
     from tenure._postgresql.address import Address
+    from tenure._postgresql.rows import Row
 
 __all__ = ["Offer", "Reply", "Snapshot", "Tables", "script"]
 
@@ -55,7 +56,7 @@ class Offer(NamedTuple):
 
     Attributes:
         posts: each with its topic.
-        carried: the ids of all requests that the row answers.
+        row: the body, as it was before its encoding.
     """
 
     body: bytes = b""
@@ -66,11 +67,15 @@ class Offer(NamedTuple):
     topics: Collection[int] = ()
     heeded: Collection[int] = ()
     posts: Collection[tuple[int, Post]] = ()
-    carried: Collection[int] = ()
+    row: Row | None = None
+
+    def carried(self) -> Collection[int]:
+        """The ids of the requests that the row answers."""
+        return () if self.row is None else self.row.answers
 
     def requests(self) -> set[int]:
         """The ids of all requests that the statement may tell the database of."""
-        return {*self.carried, *(post.id for _, post in self.posts)}
+        return {*self.carried(), *(post.id for _, post in self.posts)}
 
 
 class Reply(NamedTuple):

@@ -21,7 +21,7 @@ __all__ = ["page"]
 
 @click.command("page")
 @click.option(
-    "--port", type=click.IntRange(0, 65535), default=7111, show_default=True, help="On 127.0.0.1; 0 takes a free one."
+    "--port", type=click.IntRange(0, 65535), default=7131, show_default=True, help="On 127.0.0.1; 0 takes a free one."
 )
 @token_option
 @with_store

@@ -28,6 +28,7 @@ from tenure._api.services.run_now import run_here
 from tenure._observation.families import text_of
 from tenure._observation.metrics import process_metrics, store_metrics
 from tenure._observation.store_report import StoreReport
+from tenure._postgresql.report import COUNTERS, GAUGES
 from tenure._redis.table import commands
 from tenure.admin import ask_status
 from tenure.admin.report import metrics_text
@@ -142,6 +143,12 @@ def metrics() -> str:
     return f"{metrics_table(of_member)}\n### Metrics of one process\n\n{metrics_table(of_process)}"
 
 
+def postgresql_metrics() -> str:
+    """Those of an instance."""
+    counters = ((f"`{name}_total`", text) for name, text in COUNTERS.items())
+    return table(("metric", "meaning"), [*((f"`{name}`", text) for name, text in GAUGES.items()), *counters])
+
+
 def metrics_table(exposition: str) -> str:
     found = re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", exposition)
     return table(
@@ -245,6 +252,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "docs/settings.md": settings,
     "docs/errors.md": error_tables,
     "docs/monitoring.md": metrics,
+    "docs/postgresql.md": postgresql_metrics,
     "docs/command-line.md": command_line,
     "docs/c-interface.md": c_interface,
     "docs/redis.md": redis_commands,

@@ -19,6 +19,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.postgresql_server import new_name, shared_server, url_of
 
 import tenure
 
@@ -31,6 +32,7 @@ DOCUMENTS = [
     "docs/python-api.md",
     "docs/guarantees.md",
     "docs/workers.md",
+    "docs/postgresql.md",
     "docs/transactions-and-locks.md",
     "docs/flags-limits-schedules.md",
     "docs/testing.md",
@@ -51,12 +53,14 @@ ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the
     "docs/recipes.md": "tests/integration/docs/test_recipes.py",
     "docs/c-interface.md": "tests/integration/capi/test_example.py",
 }
+DATABASE = "postgresql://app@db/shop"  # stands for a new one
 FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 EARLIER = [page for page in released() if not page.endswith("recipes.md")]  # test_recipes.py has those
 pytestmark = pytest.mark.timeout(300)
 SLOW_PAGES = {
+    "docs/postgresql.md",
     "docs/operations.md",
     "docs/dynamodb.md",
     "docs/security.md",
@@ -98,6 +102,9 @@ def statements(found: list[Block]) -> list[Block]:
 
 def run(command: list[str], script: str, work: Path, environment: dict[str, str]) -> str:
     """Run a script; whatever it leaves behind is ended."""
+    if DATABASE in script:
+        shared_server().sql(f"CREATE DATABASE {(name := new_name())} OWNER app")
+        script = script.replace(DATABASE, url_of(shared_server().port, database=name))
     process = subprocess.Popen(
         command,
         cwd=work,

@@ -263,3 +263,11 @@ def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
     pytest.importorskip("psycopg")
     with pytest.raises(InvalidArgument, match=complaint):
         tenure.open("postgresql:///app?host=/no/such/folder", **arguments)
+
+
+@pytest.mark.long
+def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(place):
+    one, other = place.open(), place.open()
+    until(lambda: not one.limit("login", 3, per=3600))
+    other.reset_limit("login", per=3600)
+    until(lambda: one.limit("login", 3, per=3600), 10)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from .rules import RULES
+from .rules import NOT_REACHED, RULES
 from .world import first_fault
 
 
@@ -19,7 +19,7 @@ def main() -> int:
         found = first_fault(range(arguments.schedules), None if name == "all" else name)
         outcome = f"seed {found[0]}: {found[1]}" if found else f"no fault in {arguments.schedules:,} schedules"
         print(f"{'with all rules' if name == 'all' else f'without {name}':28} {outcome}", flush=True)
-        surprises += (found is None) != (name == "all")
+        surprises += (found is None) != (name == "all") and name not in NOT_REACHED
     return int(surprises > 0)
 
 

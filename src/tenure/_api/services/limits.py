@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 from tenure._api.activity import activity_of
 from tenure._api.codec import UNDECIDED, LimitShortcut
+from tenure._api.reads import recent_state
 from tenure._api.services.limit_counters import number_in
 from tenure._api.services.limit_credit import NO_GRANT, UNIT_BITS
 from tenure._api.services.limit_refusals import note_refusal
@@ -156,6 +157,8 @@ class Limiter:
 
     def _count_in_replica(self, window: Window, version: int) -> int | None:
         """Returns None if no replica of this version can tell at once."""
+        if self._backend.is_polled and recent_state(self._backend, 2 * FRESH_S) is None:
+            return None
         view = self._backend.view()
         if view is None or view.version < version:
             return None

@@ -35,7 +35,7 @@ ANSWER_S = 0.5
 class SharedCopyBackend(MappedBackend):
     """It reads the holder's copy, and has that refreshed as its own reads need it."""
 
-    clock_may_stop = True
+    clock_may_stop = is_polled = True
     write_pause_s = WRITE_PAUSE_S
 
     def __init__(self, arguments: CopyArguments) -> None:

@@ -1,0 +1,46 @@
+"""`Nap`: a wait with a time limit, for one task that waits thousands of times a second."""
+
+from __future__ import annotations
+
+import asyncio
+
+__all__ = ["Nap"]
+
+
+class Nap:
+    """Setting and cancelling a timer for each wait would cost as much as a statement. So an earlier timer is reused."""
+
+    def __init__(self) -> None:
+        self._future: asyncio.Future[bool] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._ends_at = 0.0
+
+    def take(self, limit_s: float) -> asyncio.Future[bool]:
+        """Begin a wait. Its result is False if the time ends before `end` is called."""
+        loop = asyncio.get_running_loop()
+        self._future, self._ends_at = loop.create_future(), loop.time() + limit_s
+        if self._timer is None or self._timer.when() > self._ends_at:
+            self.close()
+            self._timer = loop.call_at(self._ends_at, self._look)
+        return self._future
+
+    def end(self) -> bool:
+        """End the wait. Returns False if there is none."""
+        if self._future is None or self._future.done():
+            return False
+        self._future.set_result(True)
+        return True
+
+    def close(self) -> None:
+        """Drop the timer. Call this before the event loop may end."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _look(self) -> None:
+        timer, self._timer = self._timer, None
+        if self._future is not None and not self._future.done():
+            if timer is not None and timer.when() < self._ends_at:
+                self._timer = asyncio.get_running_loop().call_at(self._ends_at, self._look)
+            else:
+                self._future.set_result(False)

@@ -1,0 +1,51 @@
+"""Records a store as a dump: `python -m tests.integration.postgresql.record_formats NAME`. Do it for each release."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sys
+from pathlib import Path
+
+from tests.integration.postgresql.places import Place, await_lease
+from tests.postgresql_server import Server
+
+from tenure._postgresql import upkeep
+
+RECORDED = Path(__file__).with_name("recorded")
+CENTURY_S = 100 * 365 * 86400
+
+
+def main(name):
+    """The store gets a snapshot, and every kind of record before and after it."""
+    with contextlib.ExitStack() as stack:
+        place = Place(stack.enter_context(Server()), stack)
+        place.name, place.schema = "recorded", "tenure_recorded"
+        store = place.open(read_mostly=["flags/", "prices/"])
+        store.set_many({"flags/colour": b"green", "prices/tea": b"3", "bytes": bytes(range(256))})
+        store.set("lasting", b"", ex=CENTURY_S)
+        await_lease(store, "flags/colour")
+        upkeep.Upkeep.attempt_for, attempt_for = lambda *_: True, upkeep.Upkeep.attempt_for
+        store.increment("count")
+        upkeep.Upkeep.attempt_for = attempt_for
+        while place.count("snapshots") < 2:
+            store.get("count")
+        place.server.crash()
+        place.server.start()
+        await_lease(store, "prices/tea")
+        store["prices/tea"] = b"4"
+        store["token"] = b"%d" % store.lock("door", ttl=CENTURY_S).acquire().token
+        store.increment("count")
+        place.server.tool(
+            "pg_dump", "-n", place.schema, "--no-owner", "--inserts", "-f", dump := place.server.folder / "dump"
+        )
+        lines = [
+            line
+            for line in dump.read_text().splitlines()
+            if line and not re.match(r"--( Name| Data| Dumped| Post|$)|\\(un)?restrict", line)
+        ]
+        (RECORDED / f"{name}.sql").write_text("\n".join(lines) + "\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
