@@ -42,6 +42,7 @@ QUICK = "--quick" in sys.argv
 TURNS = 3 if QUICK else 41
 LOAD_S = 0.3 if QUICK else 5.0
 CROWD = 6 if QUICK else 300
+TABLES_BYTES = "SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables WHERE schemaname = %s"
 ONE_WAY_S = 0.0004  # the relay adds the rest
 
 
@@ -330,8 +331,7 @@ def growth(server: Server, url: str) -> None:
             (store if number % 10 else other).set(f"key:{number % 1000}", b"%100d" % number)
             time.sleep(max(0, began + number / 300 - time.monotonic()))
             if number % (writes // 10) == 0:
-                tables = f"SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables WHERE schemaname = 'tenure_{place.rpartition('=')[2]}'"
-                sizes.append(int(server.sql(tables)[0][0]) / 1e6)
+                sizes.append(int(server.sql(TABLES_BYTES, f"tenure_{place.rpartition('=')[2]}")[0][0]) / 1e6)
     print(f"megabytes during {writes:,} writes:", " ".join(f"{one:.1f}" for one in sizes))
 
 

@@ -18,7 +18,8 @@ from tenure._store import locks
 RECORDED = sorted(Path(__file__).with_name("recorded").glob("*.sql"))
 FUNCTIONS = "SELECT proname, prosrc, proconfig FROM pg_proc WHERE pronamespace = 'tenure_recorded'::regnamespace"
 EVERYTHING = Row(
-    1, -2, 3, b"\x01\x01", {4: Answer(0, b":5\r\n")}, {b"p/": Prefix(State.LEASED, 1000)}, Epoch(6, 7, Server(8, 9, 10, 11)), 15, True
+    1, -2, 3, b"\x01\x01", {4: Answer(0, b":5\r\n")}, {b"p/": Prefix(State.LEASED, 1000)},
+    Epoch(6, 7, Server(8, 9, 10, 11)), 15, True
 )  # fmt: skip
 quickly = settings(max_examples=300, derandomize=True, deadline=None, database=None)
 

@@ -1,4 +1,4 @@
-"""The primary is replaced, or a dump is restored, and rows are lost. See `test_hazards_of_writing.py` for `broken`."""
+"""The primary is replaced, or a dump is restored, and rows are lost. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tables stay short, and instances survive that. See `test_hazards_of_writing.py` for `broken`."""
+"""The tables stay short, and instances survive that. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 
@@ -79,9 +79,7 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(place):
 @pytest.mark.long
 def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
     worker = place.worker()
-    worker.do(
-        "store['large'] = bytes(8 << 20); store['large'] = bytes(6 << 20); store['large'] = bytes(5 << 20); store['small'] = b''"
-    )
+    worker.do("for size in (8, 6, 5): store['large'] = bytes(size << 20)\nstore['small'] = b''")
     assert worker.finish() == 0
     assert place.count("snapshots") > 1
     assert len(place.open()["large"]) == 5 << 20

@@ -1,4 +1,4 @@
-"""The database's clock steps, or an instance's lease clock stands still. See `test_hazards_of_writing.py` for `broken`."""
+"""The database's clock steps, or an instance's lease clock stands still. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hazards of the design that concern appends and posts. Each test shows its hazard if, and only if, the rule is broken."""
+"""Hazards of appends, posts and leases. Each test shows its hazard only if the rule is `broken`."""
 
 from __future__ import annotations
 
