@@ -299,9 +299,8 @@ def opening(server: Server, url: str) -> None:
     report(f"open with {max(places):,} keys, a tenth", many / few, "times", 10, f"{many:.2f} s against {few:.2f} s")
 
 
-def processor_s(server: Server) -> float:
-    """Of the server and all its children, also those that have ended."""
-    first = server.process.pid
+def processor_s(first: int) -> float:
+    """Of a process and all its children, also those that have ended."""
     ticks = 0
     for pid in [first, *Path(f"/proc/{first}/task/{first}/children").read_text().split()]:
         with contextlib.suppress(OSError):
@@ -310,16 +309,25 @@ def processor_s(server: Server) -> float:
 
 
 def crowd(server: Server, url: str) -> None:
+    """If the server and the instances take all cores together, the figure is too low."""
+
+    def totals() -> list[float]:
+        statements = sum(together(three, "statements"))
+        return [
+            time.monotonic(),
+            statements,
+            processor_s(server.process.pid),
+            sum(processor_s(one.pid) for one in three),
+        ]
+
     with processes(Instances, named(server.url), *[CROWD // 3] * 3) as three:
         together(three, "serve")
-        time.sleep(8 * LOAD_S)  # until the waiters poll slowly, and the limits have their credit
-        began, used_s, sent = time.monotonic(), processor_s(server), sum(together(three, "statements"))
+        time.sleep(12 * LOAD_S)  # until the waiters poll slowly, and the limits have their credit
+        before = totals()
         time.sleep(6 * LOAD_S)
-        used_s, sent = processor_s(server) - used_s, sum(together(three, "statements")) - sent
-        seconds = time.monotonic() - began
-    report(
-        f"the server under {CROWD} instances", used_s / seconds, "cores", 1, f"{sent / seconds:.0f} statements a second"
-    )
+        seconds, statements, server_s, instances_s = (now - then for now, then in zip(totals(), before, strict=True))
+    detail = f"{statements / seconds:.0f} statements a second; the instances take {instances_s / seconds:.2f} cores"
+    report(f"the server under {CROWD} instances", server_s / seconds, "cores", 1, detail)
 
 
 def growth(server: Server, url: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import secrets
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -23,15 +24,20 @@ if TYPE_CHECKING:
     from tenure._postgresql.tables import Reply
     from tenure._postgresql.upkeep import Upkeep
 
-__all__ = ["Author"]
+__all__ = ["Author", "chance"]
 
 POST_MS, REPOST_S = 1500, 0.5
+EARLY = 0.7  # after this part of that time, a post joins a statement that leaves anyway
 SMALL_POST_BYTES = 16 << 10  # a larger request travels twice only after it has lost
 FIRST_POLL_S, PATIENCE = 0.001, 20  # a waiter polls after this part of the time that it has waited
 OVERDUE_MS = 100  # for which a poller leaves an expired key to a writer (rule 11)
 JUST_NOW_S = 0.1  # after a statement, in which an instance tends the store without a request of its own
 DATE_TOLERANCE_MS, DATE_PATIENCE_MS = 200, 60_000  # as with members
+RIVALS = 12  # in a crowd, about so many losers compete for the next row, which serves all
+MAX_YIELD_S = 0.2
+NO_LOCK = 0  # the topic of posts that wait for an author
 ARRIVAL = attrgetter("arrived_ms")
+chance = secrets.SystemRandom()  # forked instances must not draw alike
 
 
 class Author:
@@ -45,15 +51,21 @@ class Author:
         self.raises_kinds = False
         self._copy, self._calls, self._time, self._upkeep = copy, calls, time, upkeep
         self._posts: list[Post] = []  # of others, from the last reply
-        self._looked_at: frozenset[int] = frozenset()  # the locks whose waiters are among them
+        self._looked_at: frozenset[int] = frozenset()  # the topics that they are of
         self._is_crowded = False
+        self._yields_until: float | None = None  # and then it polls for the answers to its posts
         self._heard_at = -math.inf
         self._date_differs: tuple[int, int] | None = None  # which offset, and since when
 
-    def hear(self, offer: Offer | None, reply: Reply) -> None:
+    def hear(self, offer: Offer | None, reply: Reply, took_s: float) -> None:
         """Note the reply to a statement."""
+        is_yielding = reply.fate == b"outnumbered"
+        self._yields_until = now_s() + min(took_s * chance.uniform(1, 2), MAX_YIELD_S) if is_yielding else None
         self._posts = reply.posts() if reply.posted else []
-        self._looked_at = frozenset(() if offer is None or reply.has_won else offer.topics)
+        if offer is None or is_yielding:
+            self._looked_at = frozenset()
+        else:
+            self._looked_at = frozenset({NO_LOCK} if reply.has_won else {NO_LOCK, *offer.topics})
         self._is_crowded = reply.fate == b"crowded"
         self._heard_at = now_s()
 
@@ -90,6 +102,10 @@ class Author:
         tends = now < self._heard_at + JUST_NOW_S or self._upkeep.is_snapshot_missing
         if not own and not (tends and self._may_have_duty()):
             return None
+        if self._yields_until is not None and own:
+            for call in own:
+                call.due_at = self._yields_until
+            return None
         if self._is_crowded and any(call.due_at <= now for call in own):
             return Offer()
         ledger, row = self._begin()
@@ -106,9 +122,13 @@ class Author:
             return Offer(posts=sent) if sent else None
         row.attempt = self._upkeep.attempt_for(ledger, self._copy.driver, row.time_ms)
         answered = [request for request in row.answers if is_known.get(request, True)]
-        heeded = draft.heeded - self._looked_at
+        heeded = (draft.heeded | {NO_LOCK}) - self._looked_at
         return self._offer(ledger, row, draft.size)._replace(
-            answered=answered, topics=draft.topics, heeded=heeded, posts=sent
+            answered=answered,
+            topics=draft.topics,
+            heeded=heeded,
+            posts=sent,
+            rivals=int(RIVALS / chance.uniform(1e-6, 1)),
         )
 
     def _begin(self) -> tuple[Ledger, Row]:
@@ -166,7 +186,7 @@ class Author:
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
         """Answer a call, or set when it is due. Returns the topic under which it must be posted now."""
         now = now_s()
-        is_post_due = now >= call.posted_at + REPOST_S
+        is_post_due = now >= call.posted_at + REPOST_S * EARLY
         if (topic := draft.waiting.get(call.id)) is not None:
             if call.waits_since == math.inf:
                 call.waits_since, is_post_due = now, True
@@ -181,4 +201,4 @@ class Author:
         elif not has_row and call.is_fenced:
             self._calls.answer(call, draft.row.answers[call.id])
         is_wanted = has_row and not call.is_forsaken and (call.has_lost or len(call.request) <= SMALL_POST_BYTES)
-        return 0 if is_wanted and is_post_due else None
+        return NO_LOCK if is_wanted and is_post_due else None

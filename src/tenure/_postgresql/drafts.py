@@ -41,7 +41,7 @@ class Draft:
         size: of all its requests.
         waiting: the topic of each request that waits for a lock, by its id.
         held: for how many seconds each request waits that would write below a prefix that is not open.
-        topics: the locks that the requests concern.
+        topics: the locks whose takers or releasers it answers.
         heeded: those that the row takes or frees, so that their waiters come first.
     """
 
@@ -110,7 +110,6 @@ class Draft:
             if read_before(post.request, epoch.version):
                 return CONFLICT
             return answer_of(*driver.evaluate(ticket, post.request, now_ms)) or Answer(Verdict.MALFORMED)
-        self.topics.add(lock.topic)
         waited_ms = max(0, now_ms - post.arrived_ms)
         if lock.kind == locks.TAKE and now_ms < epoch.grants_from_ms:
             answer = None if waited_ms < lock.patience_ms else Answer(Verdict.PAUSED)
@@ -118,6 +117,8 @@ class Draft:
             answer = answer_of(*driver.evaluate(ticket, lock.adjusted(self._grace_ms, waited_ms), now_ms))
         if answer is None:
             self.waiting[post.id] = lock.topic
-        elif lock.kind != locks.KEEP and answer.value not in {b"", NO_TOKEN}:
-            self.heeded.add(lock.topic)
+        elif lock.kind != locks.KEEP:
+            self.topics.add(lock.topic)
+            if answer.value not in {b"", NO_TOKEN}:
+                self.heeded.add(lock.topic)
         return answer

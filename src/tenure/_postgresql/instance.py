@@ -9,13 +9,12 @@ import asyncio
 import collections
 import logging
 import math
-import secrets
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api import problems
 from tenure._api.backend import ANY_FATE
 from tenure._postgresql import clock
-from tenure._postgresql.author import Author
+from tenure._postgresql.author import Author, chance
 from tenure._postgresql.calls import Calls, new_id
 from tenure._postgresql.copy import Copy
 from tenure._postgresql.naps import Nap
@@ -46,7 +45,6 @@ logger = logging.getLogger("tenure.postgresql")
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # after an append that the server has not taken
 REMEMBERED_S = 1.0  # for which a trouble explains timeouts although statements succeed
-randomly = secrets.SystemRandom().uniform
 
 
 class Terms(NamedTuple):
@@ -200,9 +198,9 @@ class Instance:
             problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, trouble)
         self.trouble, self._last_trouble = trouble.with_traceback(None), (now_s(), str(trouble))
         self._has_reached_end = False
-        self._retry_at = now_s() + min(FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S) * randomly(
-            0.5, 1
-        )
+        self._retry_at = now_s() + min(
+            FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
+        ) * chance.uniform(0.5, 1)
         self._failures += 1
 
     async def _step(self) -> float:
@@ -301,7 +299,7 @@ class Instance:
         arrived = clock.now()
         if offer is not None:
             self._note_fate(offer, reply, first)
-        self.author.hear(offer, reply)
+        self.author.hear(offer, reply, (arrived.lease_ns - sent.lease_ns) / 1e9)
         if await self._follow(offer, reply):
             self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
             self._has_reached_end = True
@@ -310,14 +308,14 @@ class Instance:
 
     def _note_refusal(self, trouble: Trouble, first: list[Call]) -> None:
         """The server has rolled the statement back. Reads go on meanwhile."""
-        self._append_at = now_s() + BACK_OFF_S * randomly(0.25, 1)
+        self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
         for call in first:
             call.mark_unsent()
             if trouble.error is not None:
                 self.calls.end(call, trouble.error(f"{self.terms.address}: {trouble}"))
 
     def _note_fate(self, offer: Offer, reply: Reply, first: list[Call]) -> None:
-        has_lost, is_heard = reply.fate in {b"beaten", b"mistimed"}, reply.outcome in {b"end", b"more"}
+        has_lost, is_heard = reply.has_lost, reply.outcome in {b"end", b"more"}
         posted = {post.id for topic, post in offer.posts if is_heard and (topic or has_lost)}
         for request in offer.requests():
             if (call := self.calls.writes.get(request)) is not None:

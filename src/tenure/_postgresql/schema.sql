@@ -65,10 +65,11 @@ END $$;
 
 -- Appends `new_body` if `after` is the last row. Returns what became of it, the posts of others, and the tail.
 --   new_posts   "topic arrival id body", with commas between them. Those of topic 0 are kept only if the row has lost.
---   topics      the locks that the row concerns. It is held back if one of `heeded` has a waiter that it does not answer.
+--   topics      the locks that the row concerns. It is held back if one of `heeded` has a post that it does not answer.
+--   rivals      a loser that finds more posts than this gets none, and leaves the next row to others.
 CREATE FUNCTION {schema}.exchange_1(
     after bigint, previous text, server text, from_ms bigint, to_ms bigint, new_hash text, new_body text,
-    author bigint, answered bigint[], topics bigint[], heeded bigint[], new_posts text) RETURNS text
+    author bigint, answered bigint[], topics bigint[], heeded bigint[], new_posts text, rivals int) RETURNS text
 LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET plan_cache_mode = force_generic_plan
 SET lock_timeout = 200 AS $$
 DECLARE
@@ -77,6 +78,7 @@ DECLARE
     tail text;
     posted text := '';
     posted_bytes bigint := 0;
+    open_posts int := 0;
 BEGIN
     IF server <> {schema}.identity() OR pg_is_in_recovery() THEN
         RETURN 'none  ' || {schema}.tail_1(after, previous);
@@ -86,7 +88,7 @@ BEGIN
         fate := 'mistimed';
     ELSIF heeded <> '{}' THEN
         PERFORM FROM {schema}.posts WHERE topic = ANY (heeded) AND until_ms BETWEEN now_ms AND now_ms + 5000
-            AND owner <> author AND id <> ALL (answered) LIMIT 1;
+            AND (topic <> 0 OR until_ms < now_ms + 1450) AND owner <> author AND id <> ALL (answered) LIMIT 1;
         fate := CASE WHEN FOUND THEN 'held' ELSE fate END;
     END IF;
     IF fate = 'beaten' THEN
@@ -112,14 +114,19 @@ BEGIN
             RETURN 'none  ' || tail;
         END IF;
     END IF;
-    IF new_posts <> '' AND (fate IN ('beaten', 'mistimed') OR NOT starts_with(new_posts, '0 ')) THEN
+    IF new_posts <> '' AND (fate NOT IN ('none', 'won') OR NOT starts_with(new_posts, '0 ')) THEN
         INSERT INTO {schema}.posts SELECT p[1]::bigint, now_ms + 1500, p[2]::bigint, author, p[3]::bigint, p[4]
           FROM unnest(string_to_array(new_posts, ',')) AS one, string_to_array(one, ' ') AS p
-         WHERE p[1] <> '0' OR fate IN ('beaten', 'mistimed');
+         WHERE p[1] <> '0' OR fate NOT IN ('none', 'won');
     END IF;
-    -- A winner's answer leaves before the commit. It must fit into the socket, or a frozen client would hold up all others.
-    PERFORM FROM {schema}.posts WHERE topic = 0 AND until_ms BETWEEN now_ms AND now_ms + 5000 AND owner <> author LIMIT 1;
-    IF FOUND AND (new_body <> '' OR new_posts = '') THEN
+    IF new_body <> '' OR new_posts = '' THEN
+        SELECT count(*) INTO open_posts FROM (SELECT FROM {schema}.posts WHERE topic = 0
+            AND until_ms BETWEEN now_ms AND now_ms + 5000 AND owner <> author LIMIT rivals + 1) AS open;
+    END IF;
+    IF open_posts > rivals AND fate IN ('beaten', 'held') THEN
+        RETURN concat_ws(' ', 'outnumbered', '', tail);
+    ELSIF open_posts > 0 THEN
+        -- A winner's answer leaves before the commit. It must fit into the socket, or a frozen client would hold up all.
         SELECT coalesce(string_agg(body, ',') FILTER (
                    WHERE upto <= 24000 OR fate <> 'won' AND upto - octet_length(body) < 2000000), ''), max(upto)
           INTO posted, posted_bytes

@@ -67,6 +67,7 @@ class Offer(NamedTuple):
     topics: Collection[int] = ()
     heeded: Collection[int] = ()
     posts: Collection[tuple[int, Post]] = ()
+    rivals: int = 1 << 30
     row: Row | None = None
 
     def carried(self) -> Collection[int]:
@@ -82,7 +83,8 @@ class Reply(NamedTuple):
     """What a statement has found.
 
     Attributes:
-        fate: of the offered row: none, won, crowded (it has won, but posts were left out), beaten, mistimed or held.
+        fate: of the offered row: none, won, crowded (it has won, but posts were left out), beaten, mistimed,
+            held, or outnumbered (it has lost, and should leave the next row to others).
         outcome: of the log: end, more, cut, lost or standby.
     """
 
@@ -97,6 +99,11 @@ class Reply(NamedTuple):
     def has_won(self) -> bool:
         """Whether the offered row is committed."""
         return self.fate in {b"won", b"crowded"}
+
+    @property
+    def has_lost(self) -> bool:
+        """Whether the offered row was refused, and all its posts were kept."""
+        return self.fate != b"none" and not self.has_won
 
     def bodies(self) -> Iterator[bytes]:
         """The rows after the instance's last one."""
@@ -173,10 +180,10 @@ class Tables:
             for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
         ])  # fmt: skip
         (text,) = await self._row(
-            b"%bSELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b')"
+            b"%bSELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)"
             % (WRITING, after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
                text_of(offer.body), author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
-               posts)
+               posts, offer.rivals)
         )  # fmt: skip
         fate, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(fate, posted, outcome, int(clock_ms), identity, tail)

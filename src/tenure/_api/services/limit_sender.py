@@ -32,6 +32,7 @@ logger = logging.getLogger("tenure.limits")
 
 PAUSE_S = 0.05  # between two rounds, unless a caller waits or a share is running out
 LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
+BUSY_WRITES, MAX_STRETCH = 25, 4  # a second, above which a backend's `write_pause_s` grows; by how much at most
 BATCH = 500  # windows in one round
 MAX_CAREFUL = 32  # of these, how many may have requests of their own
 DAMAGED = ("not_an_integer", "wrong_type")  # the reasons of errors that concern one counter
@@ -64,6 +65,7 @@ class Sender:
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
         self._has_warned = False
+        self._seen = (-math.inf, 0)  # when the store had which version
 
     # ------------------------------------------------------------------------------------------------------ any thread
 
@@ -149,7 +151,7 @@ class Sender:
                 elif has_more_to_forget or len(batch) >= BATCH or self._questions:
                     await asyncio.sleep(0)
                 else:
-                    timer = asyncio.get_running_loop().call_later(max(PAUSE_S, self._backend.write_pause_s), wakeup.set)
+                    timer = asyncio.get_running_loop().call_later(self._pause_s(), wakeup.set)
                     await wakeup.wait()
                     timer.cancel()
                 self._is_resting = True  # first, so that a caller either sees this or is seen
@@ -160,6 +162,14 @@ class Sender:
             self._task, self._is_resting, self.silent_since = None, True, math.inf
             if self.is_closed:
                 self._give_up()
+
+    def _pause_s(self) -> float:
+        """Where each write costs all processes something, the counts wait longer the more is written."""
+        if not (least_s := self._backend.write_pause_s) or (view := self._backend.view()) is None:
+            return PAUSE_S
+        (then, former), self._seen = self._seen, (now_s(), view.version)
+        writes_a_second = (self._seen[1] - former) / max(self._seen[0] - then, least_s)
+        return least_s * min(max(1, writes_a_second / BUSY_WRITES), MAX_STRETCH)
 
     async def _flush(self) -> None:
         flushes, self._flushes = self._flushes, []
