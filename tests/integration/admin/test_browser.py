@@ -214,7 +214,12 @@ def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, sho
         assert page.evaluate("document.documentElement.scrollWidth") <= width
         if folder := os.environ.get("TENURE_PICTURES"):
             clip = {"x": 0, "y": 0, "width": width, "height": page.locator("#members").bounding_box()["y"]}
-            page.screenshot(path=f"{folder}/admin-{'service' if width > 400 else 'phone'}.png", full_page=True, clip=clip, caret="initial")
+            page.screenshot(
+                path=f"{folder}/admin-{'service' if width > 400 else 'phone'}.png",
+                full_page=True,
+                clip=clip,
+                caret="initial",
+            )
 
         page.get_by_role("button", name="Edit: shop/new_checkout").click()
         page.get_by_role("combobox", name="Value").select_option("true")

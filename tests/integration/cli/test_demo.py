@@ -88,7 +88,7 @@ def assert_whole(frames, columns, lines):
 @pytest.mark.long
 @pytest.mark.parametrize("size", [(80, 24), (80, 42)])
 def test_a_fail_over_fits_the_terminal(size):
-    _, frames = in_a_terminal(*size, "--seconds", "14", "--fail-leader")
+    _, frames = in_a_terminal(*size, "--seconds", "18", "--fail-leader")
     assert_whole(frames, *size)
     assert all(part in "".join(frames[-1]) for part in ("leader of term", "follows member", "stale reads", "http://"))
 

@@ -17,7 +17,7 @@ import tenure
 from tenure._api import problems
 from tenure._api.services import schedule_runner
 from tenure._api.services.jobs import caller_of
-from tenure._api.services.run_now import run_here, run_here_async
+from tenure._api.services.run_now import run_here
 from tenure._api.services.schedule_records import Record
 from tenure._process import background
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
@@ -370,7 +370,7 @@ def test_a_run_in_the_caller_is_recorded_and_its_outcome_is_the_callers(store):
         run_here(job)
     assert (job.last_run().state, job.last_run().error) == ("failed", "ZeroDivisionError: division by zero")
     store.json["divisor"] = 4
-    assert asyncio.run(run_here_async(job)) == (0.25, job.last_run().token)
+    assert run_here(job) == (0.25, job.last_run().token)
     assert job.last_run().state == "done"
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.services.schedules import Schedule
 
-__all__ = ["request_run", "run_here", "run_here_async"]
+__all__ = ["request_run", "run_here"]
 
 
 def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
@@ -51,13 +51,6 @@ def run_here(schedule: Schedule[Any, Any]) -> Any:
     with recorded_run(schedule) as run:
         result = schedule._call(run)
         return asyncio.run(awaited(result)) if inspect.isawaitable(result) else result
-
-
-async def run_here_async(schedule: Schedule[Any, Any]) -> Any:
-    """`run_here` on the running event loop, for tests: the loop is blocked while the lock and the record are set."""
-    with recorded_run(schedule) as run:
-        result = schedule._call(run)
-        return await result if inspect.isawaitable(result) else result
 
 
 async def awaited(result: Awaitable[Any]) -> Any:
