@@ -1,8 +1,9 @@
 """OpenTelemetry spans for what a caller waits for, once the application has set a tracer provider.
 
-This module never imports OpenTelemetry first. Without it, each function costs one look into `sys.modules`. A read from
-memory gets no span. Neither does the background thread, where an exporter would delay the renewal of locks. A span has
-no key and no value, since both may be personal data. Any thread.
+This module never imports OpenTelemetry first. Without it, each function costs one look into `sys.modules`. Many
+libraries import it without setting a provider. A read from memory gets no span. Neither does the background thread,
+where an exporter would delay the renewal of locks. A span has no key and no value, since both may be personal data.
+Any thread.
 """
 
 from __future__ import annotations
@@ -89,7 +90,7 @@ class Ending(AbstractContextManager[object]):
 
 def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
     """See `Backend.send`."""
-    if API not in modules:
+    if API not in modules or tracer() is None:
         return backend.send(request, timeout_s)
     with call(operation_of(request)):
         return backend.send(request, timeout_s)
@@ -97,14 +98,14 @@ def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
 
 def send_async(backend: Backend, request: bytes, timeout_s: float | None) -> Awaitable[bytes]:
     """See `Backend.send`."""
-    if API not in modules:
+    if API not in modules or tracer() is None:
         return backend.send_async(request, timeout_s)
     return awaited(operation_of(request), backend.send_async, request, timeout_s)
 
 
 def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Any:
     """See `Backend.query`."""
-    if API not in modules:
+    if API not in modules or tracer() is None:
         return backend.query(command, timeout_s)
     with call(command[0].decode()):
         return backend.query(command, timeout_s)
@@ -112,7 +113,7 @@ def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -
 
 def query_async(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Awaitable[Any]:
     """See `Backend.query`."""
-    if API not in modules:
+    if API not in modules or tracer() is None:
         return backend.query_async(command, timeout_s)
     return awaited(command[0].decode(), backend.query_async, command, timeout_s)
 
