@@ -9,6 +9,7 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tenure._api import stand_in
 from tenure._configuration.values import location_of
 from tenure._configuration.variables import client_password, variable
 from tenure._installation import require_compiled_core
@@ -79,6 +80,9 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         StorageError: the directory cannot be used, and nothing in it was changed.
         AddressUnavailable: the member cannot listen on an address.
     """
+    store: Store | None = stand_in.store()
+    if store is not None:
+        return store
     arguments = MemberArguments(
         cluster=cluster,
         member_id=member_id,

@@ -1,7 +1,7 @@
 """A machine driven by calls instead of a host: requests are evaluated and committed at once, without members or threads."""
 
 cimport cython
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_release
 
@@ -10,9 +10,11 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from tenure._core.applied_index cimport AppliedIndex
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_wall_ms
-from tenure._core.evaluation cimport EVALUATION_DONE, HEARD_ALL, HEARD_SOME, Builds
+from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_TOO_LARGE, HEARD_ALL, HEARD_SOME, Builds
 from tenure._core.state_machine cimport NativeMachine, StateMachine
 from tenure._core.vec cimport Vec
+
+from tenure.errors import TooLarge
 
 
 @cython.final
@@ -26,6 +28,7 @@ cdef class HostByHand:
     cdef readonly uint64_t index
     cdef readonly uint64_t term
     cdef list under_way
+    cdef uint64_t max_value_bytes
 
     def __cinit__(self, NativeMachine machine not None, *, bint lent=False):
         if lent:
@@ -84,6 +87,38 @@ cdef class HostByHand:
             return answer.data[:answer.size]
         finally:
             answer.release()
+
+    def offer(self, uint64_t ticket, bytes request not None, int64_t now_ms) -> bytes | None:
+        """Like `evaluate`, for a request that may wait. After None, offer it again when `woken` returns its ticket."""
+        cdef Vec[char] answer
+        cdef int code
+        memset(&answer, 0, sizeof(answer))
+        try:
+            code = self.machine.evaluation.evaluate(self.machine.self, ticket, request, <uint32_t>len(request), now_ms, &answer)
+            if code == EVALUATION_TOO_LARGE:
+                raise TooLarge("the request changes too much", size_bytes=len(request), limit_bytes=self.max_value_bytes)
+            if code != EVALUATION_DONE and code != EVALUATION_BLOCKED:
+                raise ValueError(f"evaluating ended with {code}")
+            return answer.data[:answer.size] if code == EVALUATION_DONE else None
+        finally:
+            answer.release()
+
+    def woken(self, int64_t now_ms) -> int:
+        """The ticket of a waiting request that may succeed now, or has waited long enough; 0 if there is none."""
+        return self.machine.evaluation.woken(self.machine.self, now_ms)
+
+    def forget(self, uint64_t ticket) -> None:
+        """End the wait of a request."""
+        self.machine.evaluation.forget(self.machine.self, ticket)
+
+    def set_clock(self, int64_t ahead_ns) -> None:
+        """For readers, the group's time is the lease clock plus this."""
+        self.machine.evaluation.clock(self.machine.self, ahead_ns)
+
+    def set_limit(self, uint64_t max_value_bytes) -> None:
+        """Refuse larger values."""
+        self.max_value_bytes = max_value_bytes
+        self.machine.evaluation.limit(self.machine.self, UINT64_MAX, max_value_bytes)
 
     def log(self) -> bool:
         """Turn the changes evaluated since the last call into an entry. Returns whether there were any."""

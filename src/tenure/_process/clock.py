@@ -9,9 +9,16 @@ from __future__ import annotations
 import time
 from functools import partial
 
-__all__ = ["now_s"]
+__all__ = ["now_s", "wall_ms"]
+
+shift_ms = 0  # only the sandbox of tests changes it
 
 if hasattr(time, "clock_gettime"):  # on macOS, the monotonic clock counts a suspend
     now_s = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 else:  # and so it does on Windows
     now_s = partial(time.monotonic)
+
+
+def wall_ms() -> int:
+    """Return this machine's Unix time."""
+    return time.time_ns() // 1_000_000 + shift_ms

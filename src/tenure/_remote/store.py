@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from tenure._api import stand_in
 from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
 from tenure._api.keyvalue import BREATH, AsyncKeyValue
@@ -166,6 +167,9 @@ def connect(
         InvalidArgument: an address is invalid.
         CredentialsError: the file that `tls` names cannot be used.
     """
+    store: Store | None = stand_in.store()
+    if store is not None:
+        return store
     timeout_s = as_seconds("timeout", timeout)
     given = addresses.split(",") if isinstance(addresses, str) else list(addresses)
     places = [parse_dial_address("addresses", one.strip()) for one in given]

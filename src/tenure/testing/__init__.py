@@ -1,19 +1,23 @@
-"""Test support: `Cluster` for any test framework, and the pytest fixtures `tenure_store` and `tenure_cluster`."""
+"""Test support: `sandbox` for a service's own tests, `Cluster` for real members, and their pytest fixtures."""
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from tenure.testing._isolation import sandbox
+
 if TYPE_CHECKING:
+    from tenure.testing._sandbox import Sandbox
     from tenure.testing.cluster import Cluster
 
-__all__ = ["Cluster"]
+__all__ = ["Cluster", "Sandbox", "sandbox"]
+
+_MODULE_OF = {"Cluster": "tenure.testing.cluster", "Sandbox": "tenure.testing._sandbox"}
 
 
 def __getattr__(name: str) -> Any:
-    """The compiled core is loaded with the first use of a cluster, not by every run of pytest."""
-    if name == "Cluster":
-        from tenure.testing.cluster import Cluster
-
-        return Cluster
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    """The compiled core is loaded with the first use of a store, not by every run of pytest."""
+    if name not in _MODULE_OF:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(_MODULE_OF[name]), name)

@@ -6,19 +6,53 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tenure._api import stand_in
+from tenure.testing._isolation import begin_test, end_test, isolate, sandbox
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
     from tenure.store import Store
+    from tenure.testing._sandbox import Sandbox
     from tenure.testing.cluster import Cluster
 
-__all__ = ["tenure_cluster", "tenure_store"]
+__all__ = ["tenure_cluster", "tenure_sandbox", "tenure_store"]
+
+SETTING = "tenure_sandbox"
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Declare the setting."""
+    parser.addini(SETTING, "tenure.open returns a store in memory, which is empty in each test", "bool", False)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """A `conftest.py` or another plugin may import the application, so the sandbox begins before them."""
+    if early_config.getini(SETTING):
+        isolate()
+
+
+@pytest.fixture(autouse=True)
+def _tenure_fresh_sandbox() -> Iterator[None]:
+    """In a sandbox, also a test that asks for no fixture has a fresh store."""
+    begin_test()
+    yield
+    end_test()
+
+
+@pytest.fixture
+def tenure_sandbox() -> Sandbox:
+    """The store that the application has opened, its time, its flags and its jobs; see `tenure.testing.Sandbox`."""
+    if not stand_in.is_installed():
+        pytest.fail(f"the application would use its real store: add `{SETTING} = true` to pytest's settings", False)
+    return sandbox()
 
 
 @pytest.fixture
 def tenure_store(tmp_path: Path) -> Iterator[Store]:
-    """An empty store of one member."""
+    """An empty store of one member. In a sandbox, it is the store of the sandbox."""
     import tenure
 
     with tenure.open(tmp_path / "tenure") as store:

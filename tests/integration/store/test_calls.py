@@ -51,6 +51,12 @@ def store(request, plain):
 
 
 @pytest.fixture
+def starts_runs(way):
+    if not way.starts_runs:
+        pytest.skip("its runs begin when a test says so")
+
+
+@pytest.fixture
 def needs(way, request):
     """`with needs("watch"):` runs its block, or expects the error of a way that refuses the call."""
 
@@ -308,6 +314,7 @@ def test_settings(store, plain, needs):
         until(lambda: settings.workers == 3)
 
 
+@pytest.mark.usefixtures("starts_runs")
 def test_every(plain, needs):
     runs = queue.Queue()
     with needs("every"):
@@ -318,6 +325,7 @@ def test_every(plain, needs):
         assert isinstance(schedule.last_run(), tenure.LastRun)
 
 
+@pytest.mark.usefixtures("starts_runs")
 def test_every_with_asyncio(plain, needs):
     async def first_run():
         runs = asyncio.Queue()

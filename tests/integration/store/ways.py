@@ -11,7 +11,7 @@ from tests.integration.sharing.workers import Worker, keepers, until
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
-from tenure.testing import Cluster
+from tenure.testing import Cluster, Sandbox
 
 
 @dataclass(frozen=True)
@@ -20,6 +20,7 @@ class Way:
 
     open: Callable  # takes a folder, and returns a context manager of the store
     refuses: dict[str, type[Exception]]
+    starts_runs: bool = True  # by itself
 
 
 def member(folder):
@@ -66,5 +67,6 @@ WAYS = {
     "attached": Way(attached, {}),
     "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
     "connection": Way(connection, NEEDS_A_MEMBER),
+    "sandbox": Way(lambda folder: Sandbox().store, {}, starts_runs=False),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }

@@ -11,13 +11,13 @@ Unix time, and adds the part of the previous counter that the last `per` seconds
 from __future__ import annotations
 
 import functools
-import time
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from tenure._api import commands
 from tenure._api.codec import Tally
 from tenure._api.services.limit_credit import NO_GRANT
 from tenure._compat.pickles import pickled_as_part_of
+from tenure._process.clock import wall_ms
 from tenure._process.waiting import Bell
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
@@ -111,7 +111,7 @@ class Window:
         key, per, self.slides = self.name = name
         counter, per_ms = counter_of(key, per)
         if self.slides:
-            index, gone_ms = divmod(time.time_ns() // 1_000_000, per_ms)
+            index, gone_ms = divmod(wall_ms(), per_ms)
             self.counters = tuple(b"tenure:limit:%d/%d:%b" % (per_ms, one, key) for one in (index, index - 1))
             self.ttl_ms, self.end = 2 * per_ms - gone_ms, now + (per_ms - gone_ms) / 1000
         else:

@@ -125,11 +125,12 @@ class Services:
             await asyncio.sleep(PATCHING_S / 10)
         while True:
             try:
-                return await background().hosted("tenure-start", self._resume)
+                return await background().hosted("tenure-start", self.resume)
             except RuntimeError:  # no thread can be started
                 await asyncio.sleep(PATCHING_S)
 
-    def _resume(self) -> None:
+    def resume(self) -> None:
+        """Begin the schedules and callbacks that were declared before this process could run them."""
         with contextlib.suppress(Closed):
             if (scheduler := self._scheduler.if_made()) is not None:
                 scheduler.start_inherited()

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import time
 from dataclasses import dataclass
 from datetime import datetime  # noqa: TC003 - `LastRun` resolves its annotations
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
 from tenure._api import commands, reads
 from tenure._api.services.jobs import Run, caller_of, logger
+from tenure._api.services.participation import call_wrapped, takes_part
 from tenure._api.services.schedule_records import REQUESTS, Record
 from tenure._api.services.schedule_runner import Runner
 from tenure._api.services.timetables import date_of
@@ -36,8 +36,6 @@ __all__ = ["LastRun", "Run", "Schedule", "Scheduler"]
 P = ParamSpec("P")
 R = TypeVar("R")
 
-SWITCH = "TENURE_SCHEDULES"
-ON, OFF = ("", "on", "1", "true", "yes"), ("off", "0", "false", "no")
 REQUESTS_S = 3.0  # between two looks for runs that other processes have asked for
 
 
@@ -125,6 +123,7 @@ class Scheduler:
     def start(self, plan: Plan, call: Callable[[Run], Any], loop: asyncio.AbstractEventLoop | None) -> None:
         """Take part in a schedule, unless this process does."""
         self.backend.attach()
+        call = partial(call_wrapped, call)
         if (present := self._runners.get(plan.name)) is not None and not present.is_wanted():
             self.stop(present.plan)
         runner = self._runners.setdefault(plan.name, Runner(self.backend, plan, call, loop, loading_module()))
@@ -201,11 +200,3 @@ class Scheduler:
                 for key in requests:
                     self.wake(key.removeprefix(REQUESTS).decode(errors="replace"))
             await asyncio.sleep(REQUESTS_S)
-
-
-def takes_part() -> bool:
-    """Whether the environment lets this process take runs."""
-    setting = os.environ.get(SWITCH, "").strip().lower()
-    if setting not in ON + OFF:
-        raise InvalidArgument(f"{SWITCH}: expected on or off, not {setting!r}", field=SWITCH)
-    return setting in ON

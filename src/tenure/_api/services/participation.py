@@ -1,0 +1,43 @@
+"""Whether this process takes scheduled runs, and what its framework does around each of them."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.services.jobs import Run
+
+__all__ = ["SWITCH", "call_wrapped", "holds", "switch", "takes_part", "wrappers"]
+
+SWITCH = "TENURE_SCHEDULES"
+ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
+
+# Frameworks that know that this process is no server. The variable would not do, since children inherit it.
+holds: set[str] = set()
+wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each calls its first argument with its second
+
+
+def switch() -> bool | None:
+    """Return what the environment says; None: nothing."""
+    setting = os.environ.get(SWITCH, "").strip().lower()
+    if setting not in ("", *ON, *OFF):
+        raise InvalidArgument(f"{SWITCH}: expected on or off, not {setting!r}", field=SWITCH)
+    return setting in ON if setting else None
+
+
+def takes_part() -> bool:
+    """Whether this process may take runs."""
+    return switch() is not False and not holds
+
+
+def call_wrapped(call: Callable[[Run], Any], run: Run) -> Any:
+    """Call a scheduled function inside all wrappers."""
+    for wrapper in wrappers:
+        call = partial(wrapper, call)
+    return call(run)

@@ -1,0 +1,42 @@
+"""Lets a process of tests replace what `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["install", "is_installed", "store"]
+
+TOO_LATE = (
+    "a real store was opened before the sandbox began, and tests would change its data: begin the sandbox before the "
+    "application is imported, with `tenure_sandbox = true` in pytest's settings"
+)
+
+make: Callable[[], Any] | None = None
+has_real_store = False
+
+
+def install(make_store: Callable[[], Any]) -> None:
+    """Raises `InvalidArgument` if the process may have a real store already."""
+    global make
+    if has_real_store:
+        raise InvalidArgument(TOO_LATE)
+    make = make_store
+
+
+def is_installed() -> bool:
+    """Whether this process opens no real store."""
+    return make is not None
+
+
+def store() -> Any:
+    """Return the store that stands in. After None, the caller opens a real one."""
+    global has_real_store
+    if make is not None:
+        return make()
+    has_real_store = True
+    return None

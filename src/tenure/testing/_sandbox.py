@@ -1,0 +1,169 @@
+"""`Sandbox`: the store that a process of tests has in place of its real one, and what a test can do to it."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import enum
+import json
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from tenure._api import commands
+from tenure._api.codec import encode, locks
+from tenure._api.databases import DATABASES
+from tenure._api.locks.renewals import renewals
+from tenure._api.services.schedules import Schedule
+from tenure._api.services.settings_feed import Feed
+from tenure._api.views import ReadView
+from tenure._process import clock
+from tenure.config import as_seconds, refuse
+from tenure.testing._jobs import DrivenScheduler
+from tenure.testing._memory import MemoryBackend
+from tenure.testing._store import SandboxStore
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._api.locks.claims import Claim
+    from tenure.config import Duration
+    from tenure.store import Store
+
+__all__ = ["Sandbox"]
+
+MAX_ADVANCE_S = 100 * 366 * 86_400
+SETTINGS_S = 30.0
+
+
+class Sandbox:
+    """Get it from the fixture `tenure_sandbox`, or from `tenure.testing.sandbox()`.
+
+    Attributes:
+        store: what every `tenure.open` and `tenure.connect` of this process returns. Its data is in memory.
+    """
+
+    def __init__(self) -> None:
+        self._backend = MemoryBackend()
+        self._scheduler = DrivenScheduler(self._backend)
+        self._store = SandboxStore(self._backend, self._scheduler)
+        self.store: Store = self._store
+
+    @property
+    def now(self) -> datetime:
+        """The store's date. It runs with the real clock, and `advance` moves it."""
+        return datetime.fromtimestamp(clock.wall_ms() / 1000, UTC)
+
+    def reset(self) -> None:
+        """Delete all keys and locks, and undo all else that a test has done. The fixtures call it before each test."""
+        backend = self._backend
+        self._scheduler.end_test()
+        backend.outages = clock.shift_ms = 0
+        for claim in self._held_claims():
+            claim.lose(None)
+            renewals().forget(claim)
+        if held := backend.query([b"TENURE.LOCKS"], None):  # they expire; the date does not move
+            backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
+        view = backend.fence(None)
+        for database in filter(view.count, range(1, DATABASES)):
+            backend.send(encode([b"FLUSHDB"], database), None)
+        keys = [key for key, _ in ReadView(backend.group().machine.hold()).items(b"", None)]
+        if keys:  # not a flush, which would end the application's watches
+            backend.send(commands.delete(keys), None)
+        for feed in self._store._background.feeds():
+            feed.wait(SETTINGS_S)
+        self._scheduler.is_in_test = True
+
+    def _end_test(self) -> None:
+        """Fixtures of several tests may be set up or torn down next, so the store must answer."""
+        self._scheduler.end_test()
+        self._backend.outages = 0
+
+    def override(self, settings: object, /, **values: object) -> None:
+        """Set fields of an object of `store.settings` for the rest of the test: `override(flags, beta=True)`.
+
+        Raises:
+            InvalidArgument: the model has no such field, or rejects the value.
+        """
+        feed = Feed(settings)
+        live = feed._live
+        fields = getattr(type(live.current), "model_fields", {})  # of pydantic, whose keys are the aliases
+        pairs = {}
+        for name, value in values.items():
+            if not hasattr(live.current, name):
+                raise refuse(name, f"{type(live.current).__name__} has no such field")
+            alias = getattr(fields.get(name), "alias", None) or name
+            pairs[alias] = json.dumps(value, default=as_json).encode()
+        self.store.set_many({live.prefix + name.encode(): value for name, value in pairs.items()})
+        feed.wait(SETTINGS_S)
+        for name in pairs.keys() & feed.errors.keys():
+            raise refuse(name, feed.errors[name])
+
+    def advance(self, by: Duration) -> None:
+        """Move the store's time on. TTLs and limits follow, and each run that falls due meanwhile is made, in order.
+
+        A job's exception reaches the caller, and the time stays at that run. No run is made during an outage. Locks
+        that are held stay held, since their holders would have renewed them.
+        """
+        if not 0 <= (seconds := as_seconds("by", by)) <= MAX_ADVANCE_S:
+            raise refuse("by", f"expected 0 seconds to 100 years, not {by!r}: the store's time never goes back")
+        at_ms = clock.wall_ms()
+        end_ms = at_ms + round(seconds * 1000)
+        while at_ms < end_ms:
+            active = [one for one in self._scheduler.declared.values() if one.is_active() and not self._backend.outages]
+            due = [(one.plan.timetable(at_ms), one) for one in active]
+            next_ms = min([end_ms, *(due_ms for due_ms, _ in due)])
+            self._move(next_ms - at_ms)
+            at_ms = next_ms
+            for due_ms, one in due:
+                if due_ms == at_ms:
+                    self._scheduler.run(one, due_ms)
+
+    async def advance_async(self, by: Duration) -> None:
+        """`advance` for a test on whose event loop jobs run."""
+        await asyncio.to_thread(self.advance, by)
+
+    def _held_claims(self) -> list[Claim]:
+        return [claim for claim in renewals().claims.copy() if claim.terms.backend is self._backend and claim.until]
+
+    def _move(self, by_ms: int) -> None:
+        backend = self._backend
+        for claim in () if backend.outages else self._held_claims():
+            backend.send(locks.encode(locks.KEEP, claim.terms.name, claim.holder, claim.terms.ttl_ms + by_ms), None)
+        clock.shift_ms += by_ms
+        backend.group().advance(by_ms)
+
+    def run_job(self, job: str | Schedule[..., Any]) -> Any:
+        """Run a schedule now, by its name or its function, and record the run. Returns or raises as the function does.
+
+        A blocking function runs in the caller's thread, and so inside the test's database transaction.
+        """
+        name = job._plan.name if isinstance(job, Schedule) else job
+        if (known := self._scheduler.declared.get(name)) is None:
+            declared = ", ".join(sorted(self._scheduler.declared)) or "none"
+            raise refuse("job", f"no schedule is named {name!r}: import the module that declares it. Known: {declared}")
+        return self._scheduler.run(known, clock.wall_ms())
+
+    async def run_job_async(self, job: str | Schedule[..., Any]) -> Any:
+        """`run_job` for a test on whose event loop the job runs."""
+        return await asyncio.to_thread(self.run_job, job)
+
+    @contextmanager
+    def unavailable(self) -> Iterator[None]:
+        """Inside the block, calls raise `Timeout` at once and take no effect. Settings keep their values."""
+        self._backend.outages += 1
+        try:
+            yield
+        finally:
+            self._backend.outages = max(0, self._backend.outages - 1)
+
+
+def as_json(value: Any) -> Any:
+    """The form in which a settings model accepts what `json` cannot write."""
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, set | frozenset):
+        return list(value)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    return value.model_dump(mode="json", by_alias=True) if hasattr(value, "model_dump") else str(value)

@@ -1,0 +1,78 @@
+"""`SandboxStore`: what `tenure.open` returns in a sandbox. Its services follow the sandbox's time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+
+from tenure._api.services.registry import Services
+from tenure._api.services.schedules import Schedule
+from tenure._process.forks import PerProcess
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.commands import Key
+    from tenure._api.groups import Groups
+    from tenure._api.locks.blocks import Caller
+    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.services.settings import LiveSettings
+    from tenure.testing._jobs import DrivenScheduler
+    from tenure.testing._memory import MemoryBackend
+
+__all__ = ["SandboxStore"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+NO_MEMBER = "the store of a sandbox has no `{}`: for real members, use `tenure.testing.Cluster`"
+
+
+class SandboxServices(Services):
+    """It also knows the schedules that take no part, so that a test can run them by name."""
+
+    def __init__(self, groups: Groups, store: object, scheduler: DrivenScheduler) -> None:
+        super().__init__(groups, store)
+        self._driven = scheduler
+        self._scheduler = PerProcess(lambda: scheduler)
+
+    def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
+        """See `Services`."""
+        schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
+        self._driven.declare(plan, schedule._call)
+        if take_part:
+            schedule.start()
+        return schedule
+
+    def feeds(self) -> list[LiveSettings]:
+        """Those of all settings objects."""
+        return list(self._feeds.values())
+
+
+class SandboxStore(Store):
+    """Closing it does nothing: an application's shutdown closes the store that the next test needs."""
+
+    _background: SandboxServices
+
+    def __init__(self, backend: MemoryBackend, scheduler: DrivenScheduler) -> None:
+        self._own(backend)
+        self._background = SandboxServices(self._groups, self, scheduler)
+
+    @property
+    def engine(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`."""
+        raise AttributeError(NO_MEMBER.format("engine"))
+
+    @property
+    def coordinator(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`."""
+        raise AttributeError(NO_MEMBER.format("coordinator"))
+
+    def _limiter_of(self, key: Key) -> None:
+        """Every limit is exact. A limiter would remember windows by the real clock, and from one test to the next."""
+
+    def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
+        pass
+
+    def __repr__(self) -> str:
+        return "<Store of the sandbox>"

@@ -1,0 +1,80 @@
+"""The one line that puts a project's tests into the sandbox, with real runs of pytest."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import tenure
+
+APP = """
+import os
+import tenure
+
+store = tenure.open(os.environ["TENURE_URL"], shared=True)
+remote = tenure.connect("127.0.0.1:1")
+
+@store.every(60, name="count")
+def count():
+    store.increment("runs")
+"""
+TESTS = """
+import pytest
+from app import remote, store
+
+@pytest.mark.parametrize("number", range(3))
+def test_without_a_fixture(number):
+    with store:
+        assert (store.get("real"), remote.increment("visits")) == (None, 1)
+
+@pytest.mark.parametrize("number", range(3))
+def test_with_the_fixtures(number, tenure_sandbox, tenure_store):
+    tenure_sandbox.advance(120)
+    assert tenure_store["runs"] == b"2"
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs pytest in a project that has real data, and checks that the data stays as it is."""
+    with tenure.open(tmp_path / "data") as real:
+        real["real"] = b"1"
+    (tmp_path / "app.py").write_text(APP)
+    (tmp_path / "test_app.py").write_text(TESTS)
+    variables = {"TENURE_URL": "data", "PYTHONPATH": str(Path(tenure.__file__).parent.parent)}
+
+    def run_pytest(*arguments, settings="", conftest="import app"):
+        (tmp_path / "pytest.ini").write_text(f"[pytest]\n{settings}")
+        (tmp_path / "conftest.py").write_text(conftest)
+        done = subprocess.run(
+            [sys.executable, "-m", "pytest", *arguments],
+            cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True, check=False, timeout=120,
+        )  # fmt: skip
+        with tenure.open(tmp_path / "data", shared=True) as real:
+            assert (real["real"], real.get("visits")) == (b"1", None)
+        return done.stdout + done.stderr
+
+    return run_pytest
+
+
+pytestmark = [pytest.mark.timeout(180), pytest.mark.uninstrumented]
+
+
+def test_the_setting_acts_before_a_conftest_imports_the_application(run):
+    assert "6 passed" in run(settings="tenure_sandbox = true")
+
+
+@pytest.mark.long
+def test_each_worker_of_xdist_has_its_own(run):
+    pytest.importorskip("xdist")
+    assert "6 passed" in run("--numprocesses=2", conftest="from tenure.testing import sandbox; sandbox(); import app")
+
+
+@pytest.mark.long
+def test_a_missing_or_late_opt_in_is_named(run):
+    assert "add `tenure_sandbox = true`" in run("-k", "with_the_fixtures")
+    assert "a real store was opened before" in run(conftest="import app, tenure.testing; tenure.testing.sandbox()")

@@ -1,0 +1,248 @@
+"""What a test can do to the store of a sandbox. `test_calls.py` shows that its calls answer as a member's do."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import multiprocessing
+import threading
+import time
+from dataclasses import dataclass
+from datetime import timedelta
+
+import pytest
+from tests.slowness import took_less
+
+import tenure
+from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge
+from tenure.testing import Sandbox
+
+
+class Colour(enum.Enum):
+    RED = "red"
+    BLUE = "blue"
+
+
+@dataclass(frozen=True)
+class Flags:
+    beta: bool = False
+    colour: Colour = Colour.RED
+    countries: frozenset[str] = frozenset()
+
+
+@pytest.fixture(scope="module")
+def made():
+    return Sandbox()  # not that of `tenure.testing.sandbox`, after which this process could open no real store
+
+
+@pytest.fixture
+def sandbox(made):
+    made.reset()
+    yield made
+    made.reset()
+
+
+@pytest.fixture
+def store(sandbox):
+    return sandbox.store
+
+
+def test_a_reset_undoes_a_test_in_a_few_milliseconds(sandbox, store):
+    flags, took = store.settings("flags/", Flags), []
+    for _ in range(20):
+        sandbox.override(flags, beta=True)
+        assert store.increment("visits") == 1
+        assert store.limit("login", 1, per=10**6)
+        store.lock("leaked", timeout=0, ttl=1000).acquire()
+        sandbox.advance(3600)
+        store.close()
+        began = time.perf_counter()
+        sandbox.reset()
+        took.append(time.perf_counter() - began)
+        assert (flags.beta, list(store.keys())) == (False, [])
+    assert abs(sandbox.now.timestamp() - time.time()) < 60
+    took_less(min(took), 0.005)
+
+
+def test_a_reset_frees_a_lock_of_another_thread_and_keeps_a_watch(sandbox, store):
+    holds, ends = threading.Event(), threading.Event()
+
+    def hold():
+        with store.lock("a", ttl=1000):
+            holds.set()
+            ends.wait(30)
+
+    (thread := threading.Thread(target=hold)).start()
+    with store.watch("k") as changes:
+        store["k"] = b"1"
+        holds.wait(30)
+        sandbox.reset()
+        with store.lock("a", timeout=0):
+            ends.set()
+        assert [changes.next(30).value for _ in range(2)] == [b"1", None]
+    thread.join()
+
+
+def test_override_takes_the_types_of_the_model_and_names_mistakes(sandbox, store):
+    flags = store.settings("flags/", Flags)
+    sandbox.override(flags, beta=True, colour=Colour.BLUE, countries={"de"})
+    assert (flags.beta, flags.colour, flags.countries) == (True, Colour.BLUE, {"de"})
+    with pytest.raises(InvalidArgument, match="betta: Flags has no such field"):
+        sandbox.override(flags, betta=True)
+    with pytest.raises(InvalidArgument, match="beta: expected true or false"):
+        sandbox.override(flags, beta="yes")
+
+
+def test_override_finds_the_alias_of_a_pydantic_field(sandbox, store):
+    pydantic = pytest.importorskip("pydantic")
+    model = pydantic.create_model("Model", max_items=(int, pydantic.Field(1, alias="maxItems")))
+    settings = store.settings("model/", model)
+    sandbox.override(settings, max_items=5)
+    assert (settings.max_items, store["model/maxItems"]) == (5, b"5")
+
+
+def test_ttls_follow_the_time_and_watchers_see_it(sandbox, store):
+    store.set("session", b"1", ex=3600)
+    with store.watch("session") as changes:
+        sandbox.advance(timedelta(minutes=50))
+        assert 500 < store.ttl("session") <= 600
+        sandbox.advance(600)
+        assert (store.get("session"), changes.next(30).value) == (None, None)
+    with pytest.raises(InvalidArgument, match="never goes back"):
+        sandbox.advance(-1)
+
+
+@pytest.mark.parametrize("sliding", [False, True])
+@pytest.mark.parametrize("limit", [3, 40])
+def test_limits_are_exact_and_follow_the_time(sandbox, store, limit, sliding):
+    def ask():
+        return store.limit("login", limit, per=86_400, sliding=sliding)
+
+    assert sum(bool(ask()) for _ in range(2 * limit)) == limit
+    sandbox.advance(ask().retry_after - 60)
+    assert not ask()
+    sandbox.advance(61)
+    assert ask()
+
+
+def test_a_held_lock_outlasts_the_time_and_waiters_get_it_in_order(sandbox, store):
+    order = []
+
+    async def wait(number):
+        async with store.aio.lock("a"):
+            order.append(number)
+
+    async def contend():
+        async with store.aio.lock("a", ttl=5) as lock:
+            sandbox.advance(86_400)
+            assert (await lock.owner()).token == lock.token
+            with pytest.raises(LockHeld):
+                await store.aio.lock("a", timeout=0.02).acquire()
+            waiters = [asyncio.create_task(wait(number)) for number in range(4)]
+            await asyncio.sleep(0.02)
+            waiters[1].cancel()
+        await asyncio.gather(*waiters, return_exceptions=True)
+
+    asyncio.run(contend())
+    assert order == [0, 2, 3]
+
+
+def test_runs_are_made_in_order_each_at_its_time(sandbox, store):
+    runs = []
+    sandbox.advance(86_400 - sandbox.now.timestamp() % 86_400 + 60)  # shortly after midnight
+    store.set("offer", b"1", ex=4 * 3600)
+
+    def note(run):
+        assert 0 <= (sandbox.now - run.due).total_seconds() + 0.002 < 60
+        runs.append((run.due.hour, "offer" in store))
+
+    nightly = store.every("03:00", name="nightly")(note)
+    store.every(timedelta(hours=8), name="often")(note)
+    store.every(1, name="idle", take_part=False)(note)
+    sandbox.advance(timedelta(days=1, hours=4))
+    assert runs == [(3, True), (8, False), (16, False), (0, False), (3, False)]
+    assert (nightly.last_run().state, nightly.next_run() - nightly.last_run().due) == ("done", timedelta(days=1))
+    sandbox.reset()
+    sandbox.advance(timedelta(days=1))
+    assert (len(runs), nightly.last_run()) == (5, None)  # the test that declared them has ended
+
+
+def test_a_job_runs_now_and_its_error_reaches_the_test(sandbox, store, caplog):
+    @store.every("@daily", name="report", take_part=False)
+    def report():
+        return threading.get_ident(), 10 // int(store["divisor"])
+
+    store["divisor"] = b"2"
+    assert sandbox.run_job("report") == (threading.get_ident(), 5)
+    store["divisor"] = b"0"
+    with pytest.raises(ZeroDivisionError):
+        sandbox.run_job(report)
+    assert (report.last_run().state, report.last_run().error[:17]) == ("failed", "ZeroDivisionError")
+    report.run_now()
+    assert "schedule 'report': the run failed" in caplog.text
+    with pytest.raises(InvalidArgument, match="no schedule is named 'other'"):
+        sandbox.run_job("other")
+
+
+def test_a_coroutine_runs_on_its_own_loop(sandbox, store):
+    loops = []
+
+    async def job():
+        loops.append(asyncio.get_running_loop())
+
+    async def application():
+        store.aio.every(3600, name="job")(job)
+        with pytest.raises(InvalidArgument, match="advance_async"):
+            sandbox.run_job("job")
+        await sandbox.run_job_async("job")
+        await sandbox.advance_async(3600)
+        assert loops == [asyncio.get_running_loop()] * 2
+
+    asyncio.run(application())
+    sandbox.advance(3600)
+    assert len(loops) == 2  # its loop has ended
+    store.every(3600, name="job")(job)
+    sandbox.advance(3600)
+    assert len(loops) == 3
+
+
+def test_an_outage_fails_calls_at_once_and_keeps_flags(sandbox, store):
+    flags = store.settings("flags/", Flags)
+    sandbox.override(flags, beta=True)
+    calls = [
+        lambda: store.get("a"),
+        lambda: store.increment("a"),
+        lambda: store.limit("a", 100, per=1),
+        lambda: store.lock("a").acquire(),
+        lambda: asyncio.run(store.aio.set("a", b"1")),
+    ]
+    with sandbox.unavailable():
+        for call in calls:
+            with pytest.raises(Timeout, match="as this test has asked"):
+                call()
+        assert (store.is_ready(), flags.beta) == (False, True)
+    assert (store.is_ready(), store.get("a")) == (True, None)
+
+
+def test_a_value_that_a_member_would_refuse_is_refused(store):
+    large = bytes(tenure.Config().max_unit_bytes + 1)
+    with pytest.raises(TooLarge):
+        store["a"] = large
+    with pytest.raises(TooLarge):
+        store.run(lambda transaction: transaction.set("a", large))
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_worker_has_a_store_of_its_own(sandbox, store):
+    flags = store.settings("flags/", Flags)
+    sandbox.override(flags, beta=True)
+
+    def work():
+        sandbox.reset()
+        assert (flags.beta, store.increment("a")) == (False, 1)
+        sandbox.override(flags, beta=True)
+        assert flags.beta
+
+    (child := multiprocessing.get_context("fork").Process(target=work)).start()
+    child.join(30)
+    assert (child.exitcode, store.get("a")) == (0, None)
