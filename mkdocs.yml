@@ -66,6 +66,7 @@ nav:
       - guarantees.md
       - workers.md
       - recipes.md
+      - django.md
   - Build:
       - transactions-and-locks.md
       - flags-limits-schedules.md

@@ -25,6 +25,7 @@ ENDS = {
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
     "connect": r"against redis.asyncio +\d",
+    "django_cache": r"a URL of members +\d",
     "dynamodb": r"GetItem, one client +[1-9]",
     "failover": r"transfer +slowest_client +1 +\d",
     "fence": r"compiled ratio +\d",
@@ -38,7 +39,13 @@ ENDS = {
     "wal": r"64 entries of 1 KiB +off +\d",
     "web_service": r"get\(\) +[1-9]",
 }
-NEEDS = {"dynamodb": "wrk", "signed_reads": "wrk", "web_service": "wrk", "resp": "redis-benchmark"}
+NEEDS = {
+    "django_cache": "redis-server",
+    "dynamodb": "wrk",
+    "signed_reads": "wrk",
+    "web_service": "wrk",
+    "resp": "redis-benchmark",
+}
 # These count on a leader that stays, or on answers within a limit.
 DISTURBED_BY_LOAD = {"attached", "failover", "grants", "limits", "long_log", "resp", "snapshots", "web_service"}
 

@@ -49,6 +49,7 @@ DOCUMENTS = [
 ]
 ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the tests that run them
     "docs/recipes.md": "tests/integration/docs/test_recipes.py",
+    "docs/django.md": "tests/integration/docs/test_recipes.py",
     "docs/c-interface.md": "tests/integration/capi/test_example.py",
 }
 FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")

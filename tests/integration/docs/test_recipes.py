@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
 class Recipe:
     """One section's files in a folder of their own, and the processes that its commands start."""
 
-    def __init__(self, document: str, section: str, folder: Path) -> None:
+    def __init__(self, document: str, section: str | None, folder: Path) -> None:
         self.folder = folder
         self.blocks = blocks(document, section)
         self.commands = commands(self.blocks)
@@ -112,7 +112,8 @@ def recipe(request, tmp_path):
     def cook(section: str) -> Recipe:
         if request.param != DOCUMENT and f"\n## {section}\n" not in (ROOT / request.param).read_text():
             pytest.skip("this release had no such recipe")
-        made.append(Recipe(request.param, section, tmp_path))
+        is_page = (request.param, section) == (DOCUMENT, "Django")
+        made.append(Recipe(*(("docs/django.md", None) if is_page else (request.param, section)), tmp_path))
         return made[-1]
 
     yield cook
@@ -329,7 +330,7 @@ def test_django_its_reloader_and_its_commands_see_the_same(recipe):
     cooked = recipe("Django")
     cooked.run("django-admin startproject shop .")
     cooked.write_files()
-    server, command = cooked.commands
+    server, command, *_ = cooked.commands
     cooked.start(server)
     port = cooked.port("runserver")
     cooked.until(lambda: answers(port, "/visit"), "an answer")
@@ -362,6 +363,9 @@ def test_django_starts_its_member_before_any_request_and_clears_only_its_cache(r
         program = "from django.core.cache import cache as c; c.set('a', 7); print(c.get('a'), c.clear(), c.get('a'))"
         assert "7 True None\n" in cooked.run(f'python manage.py shell --command "{program}"')
         assert store["flags/beta"] == b"on"
+        store["visits"] = b"7"
+        assert "Found 1 test" in cooked.run(cooked.commands[-1])
+        assert store["visits"] == b"7"
     stop_all(cooked, server)
 
 
@@ -442,6 +446,7 @@ def test_pytest_finds_the_fixtures(recipe):
 def test_every_recipe_is_tested():
     text = (ROOT / DOCUMENT).read_text()
     tested = set(re.findall(r'recipe\("([\w ]+)"\)', Path(__file__).read_text()))
+    tested |= set(re.findall(r'machines\("([\w ]+)"', Path(__file__).with_name("test_three_machines.py").read_text()))
     assert set(re.findall(r"^## (.*)$", text, re.MULTILINE)) == tested
 
 

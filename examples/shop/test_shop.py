@@ -1,0 +1,59 @@
+"""`pytest.ini` puts these tests into the sandbox: each has an empty store in memory, and `data/` is never opened."""
+
+from datetime import timedelta
+
+import pytest
+from app import app, flags, store
+from fastapi.testclient import TestClient
+
+
+@pytest.fixture
+def client():
+    with TestClient(app) as client:
+        client.post("/stock/tea", params={"count": 20})
+        yield client
+
+
+def test_the_last_item_is_sold_once(client):
+    client.post("/stock/cup", params={"count": 1})
+    assert client.post("/orders/cup").json() == 1
+    assert client.post("/orders/cup").status_code == 409
+    assert client.get("/stock/cup").json() == 0
+
+
+def test_a_flag_closes_the_shop(client, tenure_sandbox):
+    tenure_sandbox.override(flags, is_open=False)
+    assert client.post("/orders/tea").status_code == 503
+
+
+def test_a_client_that_orders_too_fast_has_to_wait(client, tenure_sandbox):
+    answers = [client.post("/orders/tea") for _ in range(11)]
+    assert [one.status_code for one in answers] == [200] * 10 + [429]
+    tenure_sandbox.advance(int(answers[-1].headers["Retry-After"]))
+    assert client.post("/orders/tea").status_code == 200
+
+
+def test_a_coupon_is_valid_once_and_for_a_day(client, tenure_sandbox):
+    client.post("/coupons/early")
+    client.post("/coupons/late")
+    assert [client.post("/orders/tea?coupon=early").status_code for _ in range(2)] == [200, 410]
+    tenure_sandbox.advance(timedelta(days=1))
+    assert client.post("/orders/tea?coupon=late").status_code == 410
+
+
+def test_each_night_has_a_report(client, tenure_sandbox):
+    client.post("/orders/tea")
+    tenure_sandbox.advance(timedelta(days=2))
+    assert [report for _, report in store.json.items("reports/")] == [{"orders": 1}] * 2
+
+
+def test_the_report_can_be_made_now(tenure_sandbox):
+    tenure_sandbox.run_job("report")
+    assert [report for _, report in store.json.items("reports/")] == [{"orders": 0}]
+
+
+def test_an_outage_sells_nothing(client, tenure_sandbox):
+    with tenure_sandbox.unavailable():
+        assert client.post("/orders/tea").status_code == 503
+        assert client.get("/ready").status_code == 503
+    assert client.get("/stock/tea").json() == 20

@@ -1,0 +1,6 @@
+"""The site's paths."""
+
+from django.urls import path
+from pages import views
+
+urlpatterns = [path("", views.home), path("statistics", views.statistics), path("ready", views.ready)]

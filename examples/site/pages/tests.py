@@ -1,0 +1,47 @@
+"""`TEST_RUNNER` gives each test an empty store in memory, and `data/` is never opened."""
+
+from datetime import timedelta
+
+from django.conf import settings
+from django.core.cache import cache
+from django.test import SimpleTestCase
+
+from pages.views import flags
+from tenure.testing import sandbox
+
+
+class Home(SimpleTestCase):
+    def test_the_site_and_each_session_count_visits(self):
+        self.client.get("/")
+        self.assertContains(self.client.get("/"), "visit 2 of the site, and 2 of yours")
+        self.assertContains(self.client_class().get("/"), "visit 3 of the site, and 1 of yours")
+
+    def test_a_session_outlasts_the_cache_but_not_its_age(self):
+        self.client.get("/")
+        cache.clear()
+        self.assertContains(self.client.get("/"), "2 of yours")
+        sandbox().advance(settings.SESSION_COOKIE_AGE)
+        self.assertContains(self.client.get("/"), "1 of yours")
+
+    def test_the_banner_follows_its_flag(self):
+        sandbox().override(flags, banner="Closed on Monday")
+        self.assertContains(self.client.get("/"), "Closed on Monday\nvisit 1 of")
+
+    def test_an_instance_without_its_store_is_not_ready(self):
+        with sandbox().unavailable():
+            assert self.client.get("/ready").status_code == 503
+        assert self.client.get("/ready").status_code == 200
+
+
+class Statistics(SimpleTestCase):
+    def test_each_midnight_closes_a_day(self):
+        self.assertContains(self.client.get("/"), "Welcome\nvisit 1 of")
+        sandbox().advance(timedelta(days=3))
+        assert list(self.client.get("/statistics").json().values()) == [1, 1, 1]
+
+    def test_they_are_cached_for_a_minute(self):
+        assert self.client.get("/statistics").json() == {}
+        sandbox().run_job("close the day")
+        assert self.client.get("/statistics").json() == {}
+        sandbox().advance(60)
+        assert set(self.client.get("/statistics").json().values()) == {0}

@@ -1,0 +1,39 @@
+"""The pages. They are plain text, so the banner needs no escaping."""
+
+from dataclasses import dataclass
+
+from django.core.cache import cache
+from django.http import HttpRequest, HttpResponse, JsonResponse
+
+from tenure.django import store
+
+
+@dataclass(frozen=True)
+class Flags:
+    """Each field follows the key `flags/NAME`."""
+
+    banner: str = "Welcome"
+
+
+flags = store.settings("flags/", Flags)
+
+
+def home(request: HttpRequest) -> HttpResponse:
+    """Count the visit, for the site and in the visitor's session."""
+    request.session["visits"] = own = request.session.get("visits", 0) + 1
+    text = f"{flags.banner}\nvisit {store.increment('visits')} of the site, and {own} of yours\n"
+    return HttpResponse(text, content_type="text/plain; charset=utf-8")
+
+
+def statistics(request: HttpRequest) -> JsonResponse:
+    """Show the visits of each day. All instances share the answer for a minute."""
+
+    def days() -> dict[str, int]:
+        return {key.decode().removeprefix("days/"): int(count) for key, count in store.items("days/")}
+
+    return JsonResponse(cache.get_or_set("statistics", days, 60))
+
+
+def ready(request: HttpRequest) -> HttpResponse:
+    """For the load balancer."""
+    return HttpResponse(status=200 if store.is_ready() else 503)

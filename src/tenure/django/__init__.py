@@ -1,0 +1,28 @@
+"""tenure as a Django app: add "tenure.django" to `INSTALLED_APPS`, and set `TENURE_URL`. See docs/django.md.
+
+    from tenure.django import store
+
+Attributes:
+    store: the project's `tenure.Store`, shared by all its processes. It is opened when it is first imported.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from tenure.store import Store
+
+    store: Store
+
+__all__ = ["store"]
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """A command that never uses the store must not open it: `collectstatic` runs while an image is built."""
+        if name != "store":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from tenure.django._stores import store_of
+
+        return store_of(None)

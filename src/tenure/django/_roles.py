@@ -1,0 +1,65 @@
+"""Why this process loads Django. Django does not say, so the answer comes from the callers of `django.setup()`."""
+
+from __future__ import annotations
+
+import enum
+import os
+import sys
+from typing import TYPE_CHECKING
+
+from tenure._api.services.participation import switch
+from tenure._process.hosts import stack_of
+
+if TYPE_CHECKING:
+    from types import FrameType
+
+__all__ = ["Role", "role_of_process"]
+
+SERVERS = (
+    *("django.core.wsgi", "django.core.asgi"),
+    *("gunicorn", "uvicorn", "daphne", "granian", "hypercorn", "waitress"),  # for a module that calls `setup` itself
+    *("celery.bin.worker", "celery.apps.worker"),
+)
+EMBEDDING = ("uwsgi", "mod_wsgi")
+TEST_RUNNERS = ("_pytest", "django.test.runner")
+WORKER_COMMANDS = {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runworker"}
+
+
+class Role(enum.Enum):
+    """A process of an unknown role becomes a server with its first request."""
+
+    SERVER = enum.auto()
+    COMMAND = enum.auto()
+    TESTS = enum.auto()
+    UNKNOWN = enum.auto()
+
+
+def role_of_process() -> Role:
+    """It must be called while Django is set up."""
+    frames = stack_of(sys._getframe())
+    command = command_line(frames)
+    if command[:1] == ["test"] or is_called_by(frames, TEST_RUNNERS):
+        return Role.TESTS
+    if command and command[0].startswith("runserver"):
+        is_reloader = "--noreload" not in command and not {"RUN_MAIN", "WERKZEUG_RUN_MAIN"} & os.environ.keys()
+        return Role.COMMAND if is_reloader else Role.SERVER
+    if switch():
+        return Role.SERVER
+    if command:
+        return Role.SERVER if command[0] in WORKER_COMMANDS else Role.COMMAND
+    is_celery_worker = is_called_by(frames, ("celery",)) and "worker" in sys.argv
+    is_server = is_called_by(frames, SERVERS) or is_celery_worker or any(name in sys.modules for name in EMBEDDING)
+    return Role.SERVER if is_server else Role.UNKNOWN
+
+
+def command_line(frames: list[FrameType]) -> list[str]:
+    """The management command that is about to run, with its arguments; empty if there is none."""
+    for frame in frames:
+        if frame.f_globals.get("__name__") == "django.core.management" and frame.f_code.co_name == "execute":
+            return list(frame.f_locals["self"].argv[1:]) or ["help"]
+    return []
+
+
+def is_called_by(frames: list[FrameType], packages: tuple[str, ...]) -> bool:
+    prefixes = tuple(f"{name}." for name in packages)
+    return any(f"{frame.f_globals.get('__name__')}.".startswith(prefixes) for frame in frames)

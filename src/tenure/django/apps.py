@@ -1,0 +1,88 @@
+"""The app: it starts the member with a server, keeps schedules out of other processes, and looks after connections."""
+
+from __future__ import annotations
+
+import inspect
+from typing import TYPE_CHECKING, Any
+
+from asgiref.sync import sync_to_async
+from django.apps import AppConfig
+from django.core import checks
+from django.core.signals import request_started
+from django.db import close_old_connections, connections
+from django.utils.module_loading import autodiscover_modules
+
+from tenure._api.services import participation
+from tenure.django import _checks
+from tenure.django._roles import Role, role_of_process
+from tenure.django._stores import hide_password, store_of
+from tenure.testing._isolation import isolate
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from tenure._api.services.jobs import Run
+
+__all__ = ["TenureConfig"]
+
+SCHEDULES = "schedules"  # the module of each app that declares them
+
+
+class TenureConfig(AppConfig):
+    """Django finds it by itself."""
+
+    name = "tenure.django"
+    label = "tenure"
+    verbose_name = "tenure"
+
+    def __init__(self, app_name: str, app_module: object) -> None:
+        """Models are imported before `ready`, and may use the store."""
+        super().__init__(app_name, app_module)
+        hide_password()
+        self._role = role_of_process()
+        if self._role is Role.TESTS:
+            isolate()
+        if self._role is not Role.SERVER:
+            participation.holds.add(self.name)
+        if with_fresh_connections not in participation.wrappers:
+            participation.wrappers.append(with_fresh_connections)
+
+    def ready(self) -> None:
+        """See `AppConfig`."""
+        checks.register(_checks.check_store, "tenure")
+        checks.register(_checks.check_caches, "tenure")
+        checks.register(_checks.check_deployment, "tenure", deploy=True)
+        if self._role is Role.SERVER:
+            store_of(None)  # the other machines need this member, whether or not a request comes
+        if self._role in (Role.SERVER, Role.TESTS):
+            autodiscover_modules(SCHEDULES)
+        elif self._role is Role.UNKNOWN:
+            request_started.connect(self._become_server)
+
+    def _become_server(self, **_: object) -> None:
+        from tenure._api.services.registry import Services, for_all
+
+        if request_started.disconnect(self._become_server):
+            participation.holds.discard(self.name)
+            store_of(None)
+            for_all(Services.resume)
+            autodiscover_modules(SCHEDULES)
+
+
+def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
+    """Django closes old connections only around requests. A job's thread may end, so all of its own are closed."""
+    close_old_connections()
+    try:
+        result = call(run)
+    finally:
+        connections.close_all()
+    return awaited_with_fresh_connections(result) if inspect.isawaitable(result) else result
+
+
+async def awaited_with_fresh_connections(awaitable: Awaitable[object]) -> None:
+    """The queries of a coroutine run in asgiref's thread, which outlives the job."""
+    await sync_to_async(close_old_connections)()
+    try:
+        await awaitable
+    finally:
+        await sync_to_async(close_old_connections)()

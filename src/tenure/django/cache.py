@@ -1,0 +1,160 @@
+"""`TenureCache`: Django's cache in a Redis database of the store. It answers and stores as `RedisCache` does."""
+
+from __future__ import annotations
+
+import pickle
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
+
+from tenure._api import commands
+from tenure._api.codec import UNDECIDED
+from tenure._api.databases import DATABASES, Database
+from tenure.config import timeout_seconds
+from tenure.django._stores import opened, store_of
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+__all__ = ["TenureCache"]
+
+OPTIONS = ("database", "max_age", "timeout", "serializer")
+PICKLED = pickle.PROTO[0]
+
+
+class Serializer:
+    """An `int` is stored as digits, so that the group can add to it. All else is pickled."""
+
+    def dumps(self, value: object) -> bytes | int:
+        return value if type(value) is int else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
+
+    def loads(self, data: bytes) -> Any:
+        return pickle.loads(data) if data[0] == PICKLED else int(data)
+
+
+class TenureCache(BaseCache):
+    """The backend "tenure.django.cache.TenureCache". `LOCATION` names another store than the project's.
+
+    Attributes:
+        database: the option "database", 1 by default. Database 0 has the project's keys, flags and limits.
+        max_age_s: the option "max_age": `get` and `get_many` may miss the writes of so many seconds.
+    """
+
+    def __init__(self, location: Any, params: Mapping[str, Any]) -> None:
+        super().__init__(params)
+        options = params.get("OPTIONS", {})
+        if unknown := sorted(options.keys() - OPTIONS):
+            raise ImproperlyConfigured(f"unknown OPTIONS: {', '.join(unknown)}; known are {', '.join(OPTIONS)}")
+        self.database: int = options.get("database", 1)
+        if type(self.database) is not int or not 0 < self.database < DATABASES:
+            raise ImproperlyConfigured("database: expected 1 to 15, since clear() would delete the keys of database 0")
+        try:
+            self.max_age_s = None if options.get("max_age") is None else commands.max_age_s(options["max_age"])
+            self._timeout_s = timeout_seconds(options.get("timeout"))
+            serializer = options.get("serializer") or Serializer
+            serializer = import_string(serializer) if isinstance(serializer, str) else serializer
+        except (InvalidArgument, ImportError) as error:
+            raise ImproperlyConfigured(str(error)) from None
+        self._serializer = serializer() if callable(serializer) else serializer
+        self._location = location or None
+
+    @cached_property
+    def _data(self) -> Database:
+        return Database(store_of(self._location)._backend, self.database, self._timeout_s)
+
+    def _key(self, key: object, version: int | None) -> bytes:
+        return commands.key_bytes(self.make_and_validate_key(key, version=version))
+
+    def _dumps(self, value: object) -> bytes:
+        data = self._serializer.dumps(value)
+        return data if isinstance(data, bytes) else str(data).encode()
+
+    def _ttl(self, timeout: Any) -> tuple[bytes, ...] | None:
+        """Return the arguments of `SET` for a timeout, or None if the value expires at once."""
+        seconds = self.get_backend_timeout(timeout)
+        return () if seconds is None else (b"EX", b"%d" % seconds) if seconds else None
+
+    def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> int | None:
+        """Return whole seconds, or None for no TTL."""
+        timeout = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
+        return None if timeout is None else max(0, int(timeout))
+
+    # ----------------------------------------------------------------------------------------------------------- reads
+
+    def get(self, key: object, default: Any = None, version: int | None = None) -> Any:
+        """See `BaseCache`."""
+        data = self._data.get(self._key(key, version), self.max_age_s)
+        return default if data is None else self._serializer.loads(data)
+
+    async def aget(self, key: object, default: Any = None, version: int | None = None) -> Any:
+        """See `BaseCache`. A read from memory needs no thread; opening the store does."""
+        data = self._data.get_now(self._key(key, version), self.max_age_s) if self._location in opened else UNDECIDED
+        if data is UNDECIDED:
+            return await super().aget(key, default, version)
+        return default if data is None else self._serializer.loads(data)
+
+    def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        """See `BaseCache`."""
+        names = {self._key(key, version): key for key in keys}
+        found = zip(names.values(), self._data.get_many(list(names), self.max_age_s), strict=True)
+        return {key: self._serializer.loads(data) for key, data in found if data is not None}
+
+    def has_key(self, key: object, version: int | None = None) -> bool:
+        """See `BaseCache`."""
+        return self._data.ttl_ms(self._key(key, version)) is not None
+
+    # ---------------------------------------------------------------------------------------------------------- writes
+
+    def add(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        """See `BaseCache`."""
+        name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
+        if ttl is None:
+            return self._data.ttl_ms(name) is None
+        return bool(self._data.write(b"SET", name, data, b"NX", *ttl))
+
+    def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
+        """See `BaseCache`."""
+        name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
+        self._data.write(*((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
+
+    def set_many(
+        self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
+        """See `BaseCache`."""
+        pairs = {self._key(key, version): self._dumps(value) for key, value in data.items()}
+        seconds = self.get_backend_timeout(timeout)
+        if pairs and seconds == 0:
+            self._data.write(b"DEL", *pairs)
+        elif pairs:
+            self._data.set_many(pairs, (seconds or 0) * 1000)
+        return []
+
+    def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        """See `BaseCache`."""
+        name, seconds = self._key(key, version), self.get_backend_timeout(timeout)
+        return bool(self._data.write(*((b"PERSIST", name) if seconds is None else (b"EXPIRE", name, b"%d" % seconds))))
+
+    def incr(self, key: object, delta: int = 1, version: int | None = None) -> int:
+        """See `BaseCache`."""
+        name = self._key(key, version)
+        if (total := self._data.increment(name, delta)) is None:
+            raise ValueError(f"Key '{name.decode()}' not found.")
+        return total
+
+    def delete(self, key: object, version: int | None = None) -> bool:
+        """See `BaseCache`."""
+        return bool(self._data.write(b"DEL", self._key(key, version)))
+
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        """See `BaseCache`."""
+        if names := [self._key(key, version) for key in keys]:
+            self._data.write(b"DEL", *names)
+
+    def clear(self) -> bool:
+        """Delete the keys of this cache's database, and no others."""
+        self._data.clear()
+        return True

@@ -1,0 +1,50 @@
+"""`Runner`: Django's test runner, with a fresh sandbox for each test. Set `TEST_RUNNER` to its path."""
+
+from __future__ import annotations
+
+import unittest
+from typing import Any
+
+from django.test.runner import DiscoverRunner, ParallelTestSuite, RemoteTestResult, RemoteTestRunner
+
+from tenure.testing._isolation import begin_test, end_test, isolate
+
+__all__ = ["Runner"]
+
+
+class Fresh(unittest.TestResult):
+    """A result hears of each test before its `setUp`, whatever its class."""
+
+    def startTest(self, test: unittest.TestCase) -> None:  # noqa: N802
+        begin_test()
+        super().startTest(test)
+
+    def stopTest(self, test: unittest.TestCase) -> None:  # noqa: N802
+        super().stopTest(test)
+        end_test()
+
+
+class WorkerResult(Fresh, RemoteTestResult):
+    pass
+
+
+class WorkerRunner(RemoteTestRunner):
+    resultclass = WorkerResult
+
+
+class ParallelSuite(ParallelTestSuite):
+    runner_class = WorkerRunner
+
+
+class Runner(DiscoverRunner):
+    """It also works with `--parallel`: each worker has a sandbox of its own."""
+
+    parallel_test_suite = ParallelSuite
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        isolate()  # the app has done that, unless a script runs the tests
+        super().__init__(*args, **kwargs)
+
+    def get_resultclass(self) -> type:
+        """See `DiscoverRunner`."""
+        return type("Result", (Fresh, super().get_resultclass() or unittest.TextTestResult), {})

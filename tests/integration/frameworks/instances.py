@@ -1,0 +1,88 @@
+"""Instances of a web service as real processes, each with the variables of its own machine."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from tests.integration.sharing.workers import keepers, until
+from tests.ports import free_addresses
+
+import tenure
+
+ENVIRONMENT = {
+    "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+    "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
+    "PYTHONUNBUFFERED": "1",
+}
+
+
+def three_members(*directories):
+    """The variables of three machines whose members form one group."""
+    members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
+    common = {"TENURE_CLUSTER": "shop", "TENURE_MEMBERS": members, "TENURE_SECRET": "s" * 32}
+    return [common | {"TENURE_URL": str(one), "TENURE_MEMBER_ID": str(id)} for id, one in enumerate(directories, 1)]
+
+
+def ask(port, path, method="GET", headers=None):
+    """Return the status, the body and the headers of one request."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
+        connection.request(method, path, headers=headers or {})
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode(), answer.headers
+
+
+class Processes(contextlib.AbstractContextManager):
+    """It ends what it has started. All logs and data directories are below `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.started: list[subprocess.Popen] = []
+
+    def start(self, command, cwd, variables):
+        with (self.folder / f"log-{len(self.started)}").open("w") as log:
+            process = subprocess.Popen(
+                ["bash", "-c", f"exec {command}"], cwd=cwd, env=os.environ | ENVIRONMENT | variables,
+                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
+            )  # fmt: skip
+        self.started.append(process)
+        return process
+
+    def run(self, command, cwd, variables, code=0):
+        """Return the output of a command that must end with `code`."""
+        done = subprocess.run(
+            ["bash", "-c", command], cwd=cwd, env=os.environ | ENVIRONMENT | variables,
+            capture_output=True, text=True, check=False, timeout=120,
+        )  # fmt: skip
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def logs(self):
+        return "\n".join(path.read_text() for path in sorted(self.folder.glob("log-*")))
+
+    def until(self, condition):
+        """A refused connection counts as false."""
+        deadline = time.monotonic() + 90
+        while time.monotonic() < deadline:
+            with contextlib.suppress(ConnectionError):
+                if found := condition():
+                    return found
+            time.sleep(0.05)
+        raise AssertionError(f"the condition was never met\n{self.logs()}")
+
+    def __exit__(self, *exc_info):
+        for process in self.started:
+            process.terminate()
+        for process in self.started:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(20)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait(10)
+        until(lambda: not keepers(self.folder))

@@ -1,0 +1,152 @@
+"""`tenure.django` in a project, by the servers and commands that load it."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from tests.ports import free_port
+
+import tenure
+
+pytest.importorskip("django")
+
+pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(300)]
+
+FILES = {
+    "settings.py": """
+import os
+from pathlib import Path
+
+BASE_DIR = Path(__file__).parent
+SECRET_KEY, ALLOWED_HOSTS, ROOT_URLCONF = "x", ["*"], "app.urls"
+INSTALLED_APPS = ["app", "tenure.django"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": BASE_DIR / "db"}}
+TENURE_URL = BASE_DIR / "data"
+exec(os.environ.get("MORE_SETTINGS", ""))
+""",
+    "manage.py": "from django.core.management import execute_from_command_line as run; run()",
+    "wsgi.py": "from django.core.wsgi import get_wsgi_application as get; application = get()",
+    "asgi.py": "import django; django.setup(); from django.core.asgi import get_asgi_application as get; app = get()",
+    "tasks.py": "from celery import Celery; app = Celery(broker='memory://')",
+    "app/__init__.py": "",
+    "app/urls.py": "urlpatterns = []",
+    "app/schedules.py": """
+from asgiref.sync import sync_to_async
+from django.db import connection, connections
+from tenure.django import store
+
+left = {}
+
+def query(kind):
+    # The job keeps the connection alive, so only tenure can have closed it.
+    if kind in left:
+        store[kind] = b"closed" if left[kind].connection is None else b"open"
+    connection.cursor().execute("select 1")
+    left[kind] = connections["default"]
+
+@store.every(0.1, name="blocking")
+def blocking():
+    query("blocking")
+
+@store.every(0.1, name="awaited")
+async def awaited():
+    await sync_to_async(query)("awaited")
+""",
+}
+LINGER = "import app.schedules, time; time.sleep(3)"  # beyond the two seconds in which no process takes a run
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    (tmp_path / "app").mkdir()
+    for name, text in FILES.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    return tmp_path
+
+
+def wait_for_runs(processes, project):
+    processes.until((project / "data" / "member.sock").exists)
+    with tenure.open(project / "data", shared=True) as store:
+        processes.until(lambda: "blocking" in store and "awaited" in store)
+        assert store.get_many(["blocking", "awaited"]) == [b"closed", b"closed"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("package", "command"),
+    [
+        ("gunicorn", "gunicorn wsgi --bind 127.0.0.1:{}"),
+        ("gunicorn", "gunicorn wsgi --preload --bind 127.0.0.1:{}"),
+        ("uvicorn", "uvicorn asgi:app --port {}"),
+        ("django", "python manage.py runserver {}"),
+        ("celery", "celery --app tasks worker --concurrency 1"),
+        ("django", "env TENURE_SCHEDULES=on python manage.py shell -c 'import time; time.sleep(99)'"),
+    ],
+)
+def test_a_server_starts_the_member_and_its_schedules_without_a_request(project, processes, package, command):
+    pytest.importorskip(package)
+    processes.start(command.format(free_port()), project, {})
+    wait_for_runs(processes, project)
+
+
+@pytest.mark.long
+def test_an_unknown_server_takes_runs_from_its_first_request(project, processes):
+    program = "import django; django.setup(); import app.schedules, time, django.test as t; t.Client().get('/')"
+    processes.start(f'python -c "{program}; time.sleep(99)"', project, {})
+    wait_for_runs(processes, project)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "command", [f"python manage.py shell -c '{LINGER}'", f"python -c 'import django; django.setup(); {LINGER}'"]
+)
+def test_a_command_takes_no_run(project, processes, command):
+    processes.run(command, project, {})
+    with tenure.open(project / "data") as store:
+        assert list(store.keys()) == []
+
+
+CHECK = """
+import json, django
+django.setup()
+from django.core import checks
+from django.test import override_settings
+from django.views.debug import SafeExceptionReporterFilter
+
+def ids(deploy=False, **settings):
+    with override_settings(**settings):
+        return [one.id for one in checks.run_checks(tags=["tenure"], include_deployment_checks=deploy)]
+
+def caches(**options):
+    return {name: {"BACKEND": "tenure.django.cache.TenureCache", "OPTIONS": one} for name, one in options.items()}
+
+print(json.dumps({
+    "": ids(deploy=True) + ids(TENURE_URL="/data", CACHES=caches(default={"max_age": 1}, other={"database": 2})),
+    "E001": ids(TENURE_URL=None) + ids(TENURE_URL="mysql://db"),
+    "E002": ids(TENURE_OPTIONS={"adnim": 1}),
+    "E003": ids(CACHES=caches(default={"database": 0}, a={"maxage": 1}, b={"max_age": -1})),
+    "W001": ids(TENURE_URL="data"),
+    "W002": ids(deploy=True, TENURE_URL="/data"),
+    "W003": ids(CACHES=caches(default={}, other={"database": 1})),
+    "W004": ids(CACHES=caches(default={"max_age": 1}), SESSION_ENGINE="django.contrib.sessions.backends.cache"),
+    "shown": repr(SafeExceptionReporterFilter().get_safe_settings()["TENURE_URL"]),
+}))
+"""
+
+
+def test_the_checks_name_mistakes_open_nothing_and_error_pages_show_no_password(project, processes):
+    (project / "check.py").write_text(CHECK)
+    before = set(project.iterdir())
+    found = json.loads(processes.run("python -B check.py", project, {"MORE_SETTINGS": "TENURE_URL='tenure://:a@b:1'"}))
+    assert found.pop("shown") == "'tenure://:***@b:1'"
+    counts = {"": 0, "E001": 2, "E003": 3}
+    assert found == {id: [f"tenure.{id}"] * counts.get(id, 1) for id in found}
+    assert set(project.iterdir()) == before
+
+
+@pytest.mark.long
+def test_a_command_that_does_not_use_the_store_does_not_open_it(project, processes):
+    processes.run("python manage.py migrate", project, {})
+    assert not (project / "data").exists()

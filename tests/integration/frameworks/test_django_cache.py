@@ -1,0 +1,151 @@
+"""`TenureCache` over every way, and beside Django's `RedisCache` on a real redis-server."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import subprocess
+import time
+from unittest import mock
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from tests.integration.sharing.workers import until
+from tests.integration.store.ways import WAYS
+from tests.ports import free_port
+
+import tenure
+from tenure.errors import InvalidArgument, Timeout
+from tenure.testing import Cluster
+
+pytest.importorskip("django")
+redis = pytest.importorskip("redis")
+
+from django.core.cache.backends.redis import RedisCache  # noqa: E402
+
+from tenure._api.databases import Database  # noqa: E402
+from tenure.django._stores import opened  # noqa: E402
+from tenure.django.cache import TenureCache  # noqa: E402
+
+
+def cache_over(store, **options):
+    opened[str(id(store))] = store
+    return TenureCache(str(id(store)), {"OPTIONS": options})
+
+
+@pytest.fixture(autouse=True)
+def forget_stores():
+    with mock.patch.dict(opened):
+        yield
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(one, marks=() if one == "member" else pytest.mark.long) for one in WAYS if one != "groups"],
+)
+def store(request, tmp_path_factory):
+    with WAYS[request.param].open(tmp_path_factory.mktemp("way") / "data") as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def theirs(tmp_path_factory):
+    if shutil.which("redis-server") is None:
+        pytest.skip("no redis-server is installed")
+    port, folder = free_port(), tmp_path_factory.mktemp("redis")
+    command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) as server:
+        cache = RedisCache(f"redis://127.0.0.1:{port}/1", {})
+        try:
+            until(lambda: outcome(cache, "clear") is True)
+            yield cache
+        finally:
+            cache._cache.get_client().connection_pool.disconnect()
+            server.terminate()
+
+
+def outcome(cache, name, *arguments):
+    """Each backend has errors of its own for a value that is no number."""
+    try:
+        result = getattr(cache, name)(*arguments)
+        return asyncio.run(result) if asyncio.iscoroutine(result) else result
+    except (InvalidArgument, redis.RedisError):
+        return "refused"
+    except (ValueError, TypeError) as error:
+        return str(error)
+
+
+KEYS = st.sampled_from(["a", "b", "é", 7])
+VALUES = st.sampled_from([0, 1, -5, 2**63 - 1, 2**70, True, None, 1.5, "", "7", b"\x80", [1, {"a": ()}]])
+TIMEOUTS = st.sampled_from([None, 0, -1, 0.9, 1000, 5000.5])
+VERSIONS = st.sampled_from([None, None, 2])
+CALLS = st.one_of(
+    st.tuples(st.sampled_from(["set", "add", "get_or_set", "aset"]), KEYS, VALUES, TIMEOUTS, VERSIONS),
+    st.tuples(st.sampled_from(["set", "add", "get", "aget"]), KEYS, VALUES),
+    st.tuples(st.sampled_from(["delete", "has_key", "touch", "incr_version", "aincr"]), KEYS),
+    st.tuples(st.just("touch"), KEYS, TIMEOUTS, VERSIONS),
+    st.tuples(st.sampled_from(["incr", "decr"]), KEYS, st.sampled_from([1, -3, 2**62]), VERSIONS),
+    st.tuples(st.just("set_many"), st.dictionaries(KEYS, VALUES), TIMEOUTS, VERSIONS),
+    st.tuples(st.sampled_from(["get_many", "delete_many"]), st.lists(KEYS, max_size=3), VERSIONS),
+    st.tuples(st.just("clear")),
+)
+
+
+@pytest.mark.timeout(300)
+@settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
+@given(st.lists(CALLS, min_size=8, max_size=25))
+def test_it_answers_and_stores_as_redis_cache_does(store, theirs, calls):
+    ours, client = cache_over(store), theirs._cache.get_client()
+    for call in [("clear",), *calls]:
+        assert repr(outcome(ours, *call)) == repr(outcome(theirs, *call)), call
+    data = Database(store._backend, 1)
+    for key in (f":{version}:{key}".encode() for version in (1, 2, 3) for key in ("a", "b", "é", 7)):
+        assert data.get(key, None) == client.get(key)
+        assert abs((data.ttl_ms(key) or -2) - client.pttl(key)) < 100_000
+
+
+def test_clear_deletes_only_its_own_database_and_ends_no_watch(store):
+    cache, other = cache_over(store), cache_over(store, database=2)
+    cache.set_many(dict.fromkeys(range(2500), 1))
+    other.set(1, "session")
+    with store.watch(":1:") as changes:
+        store[":1:1"] = b"own"
+        assert cache.clear() is True
+        store[":1:2"] = b"later"
+        assert [changes.next(30).value for _ in range(2)] == [b"own", b"later"]
+    assert (cache.get_many(range(2500)), other.get(1), store[":1:1"]) == ({}, "session", b"own")
+
+
+@pytest.mark.parametrize("max_age", [None, 0.001])
+def test_no_read_shows_a_key_after_its_ttl(store, max_age):
+    cache = cache_over(store, max_age=max_age)
+    for read in (lambda: cache.get("a"), lambda: cache.get_many(["a"]), lambda: cache.has_key("a")):
+        cache._data.write(b"SET", b":1:a", b"1", b"PX", b"10")
+        time.sleep(0.02)  # the leader removes it up to 0.1 s later
+        assert not read()
+
+
+def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
+    with Cluster(3) as cluster:
+        leader, follower = cluster.leader, cluster.followers[0]
+        cache_over(follower).set("a", [1])
+        for reader, options in ((leader, {}), (follower, {"max_age": 3600})):
+            cache = cache_over(reader, **options)
+            until(lambda cache=cache: cache._data.get_now(b":1:a", cache.max_age_s) == cache._dumps([1]))
+        for id in set(cluster.engines) - {follower.engine.member_id}:
+            cluster.stop(id, graceful=False)
+        assert (cache.get("a"), cache.get_many(["a"]), asyncio.run(cache.aget("a"))) == ([1], {"a": [1]}, [1])
+        with pytest.raises(Timeout):
+            cache_over(follower, timeout=0.05).get("a")
+
+
+def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path):
+    with tenure.open(tmp_path, redis="127.0.0.1:0") as member:
+        url = f"tenure://{member.engine.redis_address}"
+        TenureCache(url, {}).set("a", {"b": 1})
+        TenureCache(url, {"OPTIONS": {"serializer": json}}).set("text", ["é"])
+        with opened[url], redis.Redis.from_url(f"redis://{member.engine.redis_address}/1") as client:
+            assert RedisCache("", {})._cache._serializer.loads(client.get(":1:a")) == {"b": 1}
+            assert json.loads(client.get(":1:text")) == ["é"]
