@@ -6,7 +6,7 @@ import sys
 from dataclasses import dataclass, field
 
 from tests.faults.previous import releases
-from tests.release_check.programs import MOD_WSGI, REDIS_8, VALKEY, Program, python
+from tests.release_check.programs import MOD_WSGI, POSTGRESQL, REDIS_8, VALKEY, Program, python
 
 PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
 PYTEST = (sys.executable, "-m", "pytest")
@@ -70,6 +70,13 @@ def server(program: Program) -> list[Step]:
     return [Step("import and export", command, program=program, variables=variables, left_out=left_out)]
 
 
+def postgresql() -> list[Step]:
+    """The other parts use Debian's server."""
+    tests = ("tests/integration/postgresql", "tests/integration/store", "tests/faults/test_postgresql_campaign.py")
+    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-k", "postgresql", *tests)
+    return [Step("the newest server", command, program=POSTGRESQL, variables={"TENURE_POSTGRESQL": PROGRAM})]
+
+
 def parts() -> dict[str, list[Step]]:
     return {
         "long": long(),
@@ -79,4 +86,5 @@ def parts() -> dict[str, list[Step]]:
         "wheels": wheels(),
         "redis8": server(REDIS_8),
         "valkey": server(VALKEY),
+        "postgresql": postgresql(),
     }

@@ -55,6 +55,7 @@ def python(version: str) -> Program:
 
 REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
+POSTGRESQL = Program("postgresql", "postgres", "postgresql", ("--version",), r"PostgreSQL\) (1[89]|[2-9]\d)")
 # The module runs only under the Python that it was built for. Without the system's Apache, pip compiles one, too.
 MOD_WSGI = Program(
     f"mod_wsgi-{sys.implementation.cache_tag}",

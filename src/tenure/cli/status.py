@@ -1,9 +1,11 @@
 """`tenure status ADDRESS...`: shows the state of running members.
 
-One address is enough, because each member reports the admin addresses that it knows. Notices and their remedies follow
-the table. `--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was
-committed at that point. A member whose admin address is not known cannot be asked. It is listed as the others see it,
-and if it votes, the leader must be connected to it.
+One address is enough, because each member reports the admin addresses that it knows. The table is followed by the
+meaning of its columns, on standard error so that scripts do not see it, and by notices with their remedies.
+
+`--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was committed at
+that point. A member whose admin address is not known cannot be asked. It is listed as the others see it, and if it
+votes, the leader must be connected to it.
 
 Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
@@ -11,6 +13,7 @@ Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is rea
 from __future__ import annotations
 
 import json
+import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure._urls import names_postgresql
 from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
 
 if TYPE_CHECKING:
@@ -37,7 +41,7 @@ UNASKED = "member {member_id} was not asked, so it may hang or be behind: add it
 
 
 @click.command("status")
-@click.argument("addresses", nargs=-1, required=True, metavar="ADDRESS...")
+@click.argument("addresses", nargs=-1, metavar="ADDRESS...")
 @click.option("--json", "as_json", is_flag=True, help="Print the members' reports, one JSON object per line.")
 @click.option(
     "--timeout",
@@ -61,9 +65,18 @@ def status(
     token_file: Path | None,
     wait: float | None,
 ) -> None:
-    """Show the members at these admin addresses (HOST:PORT), and the members that they know."""
+    """Show the members at these admin addresses (HOST:PORT), and the members that they know.
+
+    In place of addresses it takes the URL of a store in PostgreSQL, by default that of $TENURE_URL.
+    """
+    if len(addresses) <= 1 and names_postgresql(url := "".join(addresses) or os.environ.get("TENURE_URL", "")):
+        from tenure.cli.postgresql import database_url, show_status
+
+        show_status(database_url(url), wait or timeout, as_json=as_json)
+    if not addresses:
+        raise click.UsageError("Give the admin address of a member, or the URL of a store in PostgreSQL.")
     from tenure.admin.client import split_address
-    from tenure.admin.sentences import notice_lines, problem_lines, unreachable_lines, version_lines
+    from tenure.admin.sentences import job_lines, notice_lines, problem_lines, unreachable_lines, version_lines
 
     for address in addresses:
         try:
@@ -84,10 +97,12 @@ def status(
         rows = [*reports.items(), *(("-", one) for one in unasked)]
         rows.sort(key=lambda row: row[1].get("member_id", UNKNOWN_ID))
         console.print(status_table(rows, wide=console.width >= WIDE))
+        if any("applied_index" in report for report in reports.values()):
+            click.secho(legend(wide=console.width >= WIDE), dim=True, err=True)
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
-        sentences = (notice_lines, unreachable_lines, version_lines, problem_lines)
+        sentences = (notice_lines, unreachable_lines, version_lines, job_lines, problem_lines)
         for line in (*errors, *hints, *(line for lines in sentences for line in lines(found))):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
@@ -216,6 +231,12 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
     return table
 
 
+def legend(*, wide: bool) -> str:
+    """A line for each column whose name does not explain it."""
+    names = [name for name, _, is_always_shown in COLUMNS if wide or is_always_shown]
+    return "".join(f" {name:<8} {MEANINGS[name]}\n" for name in names if name in MEANINGS)
+
+
 def reads_of(report: Mapping[str, Any]) -> str:
     """How a member answers a linearizable read now. Writes wait for a member with a grant."""
     if report.get("lease_remaining_ns"):
@@ -239,6 +260,18 @@ COLUMNS = (
     ("admin", False, True),
     ("redis", False, False),
 )
+MEANINGS = {
+    "state": "the leader orders all writes, and followers copy them",
+    "term": "rises with each election",
+    "leader": "the member that this one takes for the leader",
+    "commit": "log entries (batches of writes) that a majority has stored",
+    "applied": "log entries that this member's data has; a low number is behind",
+    "lease": "how long the leader may read from memory; it keeps renewing that",
+    "reads": "from memory under a lease or a grant, or by asking a quorum",
+    "lapses": "times that this member's lease has ended since it started",
+    "admin": "the address of its page, /metrics and /health",
+    "redis": "the address for Redis clients and tenure.connect",
+}
 STYLES = {
     "leader": "bold green",
     "follower": "cyan",

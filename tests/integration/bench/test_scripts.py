@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 import pytest
+from tests.postgresql_server import programs
 
 from compiled_sources import ROOT
 
@@ -32,6 +33,7 @@ ENDS = {
     "grants": r"slow holder: \d+ of [1-9]",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
+    "postgresql": r"megabytes during 300 writes: \d",
     "resp": r"lease hits [1-9]",
     "segments": r"60 KiB +\d",
     "signed_reads": r"GetItem a second: [1-9]",
@@ -65,6 +67,8 @@ def run(*arguments, cwd):
 def test_a_script_has_a_quick_mode(name, tmp_path):
     if name in NEEDS and not shutil.which(NEEDS[name]):
         pytest.skip(f"needs {NEEDS[name]}")
+    if name == "postgresql":
+        programs()
     assert re.search(ENDS[name], run(FOLDER / f"{name}.py", "--quick", cwd=tmp_path), re.MULTILINE)
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from unittest import mock
 
 from tests.integration.sharing.workers import Worker, keepers, until
+from tests.postgresql_server import new_store
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
@@ -53,6 +54,21 @@ def connection(folder):
         yield store
 
 
+def postgresql(folder):
+    return tenure.open(new_store(), read_mostly=["never written/"])
+
+
+@contextlib.contextmanager
+def shared_postgresql(folder):
+    url = new_store()
+    with Worker(url) as holder:
+        holder.do("store = tenure.open(directory, shared=True)")
+        with tenure.open(url, shared=True) as store:
+            assert store.holder_pid == holder.pid
+            yield store
+    until(lambda: not keepers(store._backend._link.directory.path))
+
+
 @contextlib.contextmanager
 def groups(folder):
     with Cluster(1, directory=folder, groups=4) as cluster:
@@ -67,6 +83,8 @@ WAYS = {
     "attached": Way(attached, {}),
     "attached without mapping": Way(lambda folder: attached(folder, mapped=False), {}),
     "connection": Way(connection, NEEDS_A_MEMBER),
+    "postgresql": Way(postgresql, {}),
+    "shared postgresql": Way(shared_postgresql, {}),
     "sandbox": Way(lambda folder: Sandbox().store, {}, starts_runs=False),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }

@@ -1,0 +1,215 @@
+"""`InstanceBackend`: the way to a store in PostgreSQL through an instance of this process. Its copy is the replica."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakSet
+
+from tenure._api.backend import Backend
+from tenure._api.codec import encode
+from tenure._api.commands import left_of, outcome
+from tenure._api.reads import as_a_read
+from tenure._postgresql import report
+from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
+from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
+from tenure._postgresql.instance import Instance
+from tenure._postgresql.refresher import Refresher
+from tenure._process import ending
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._store.copy_reads import CopyCell
+from tenure._store.driver import KINDS
+from tenure._store.machine import KeyValueMachine
+from tenure.config import check_seconds
+from tenure.errors import Closed
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._api.backend import Metric, Overview
+    from tenure._postgresql.instance import Terms
+    from tenure._store.reading import View
+
+__all__ = ["WATCHED_AGE_S", "WRITE_PAUSE_S", "InstanceBackend"]
+
+WATCHED_AGE_S = 1.0
+WRITE_PAUSE_S = 1.0  # rule 25
+
+
+class Local(NamedTuple):
+    """What a backend has in one process."""
+
+    instance: Instance
+    view: View
+    refresher: Refresher
+
+
+class InstanceBackend(Backend):
+    """A forked child makes an instance of its own on first use."""
+
+    clock_may_stop = True
+    write_pause_s = WRITE_PAUSE_S
+
+    def __init__(self, terms: Terms, timeout_s: float) -> None:
+        self._terms, self._timeout_s = terms, timeout_s
+        self._is_closed = False
+        self._cell = CopyCell(terms.prefixes)
+        self.lease_source = (None, self._cell)
+        self._locals = PerProcess(self._begin)
+
+    def _begin(self) -> Local:
+        ending.prepare()
+        machine = KeyValueMachine()
+        instance = Instance(self._terms, machine)
+        instances().add(instance)
+        return Local(instance, machine.view, Refresher(self._cell, self._refresh))
+
+    def _local(self) -> Local:
+        self.check()
+        local = self._locals.get()
+        if self._cell.reader is not local.view:
+            self._cell.freshness_place = local.instance.copy.shown.freshness_place
+            self._cell.reader = local.view
+            if self._is_closed:  # by another thread, meanwhile
+                self._cell.reader = None
+        return local
+
+    @property
+    def instance(self) -> Instance:
+        """This process's."""
+        return self._local().instance
+
+    def attach(self) -> None:
+        """See `Backend`."""
+        self._local()
+
+    def check(self) -> None:
+        """See `Backend`."""
+        if self._is_closed:
+            raise Closed("the store is closed")
+
+    def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
+        """See `Backend`."""
+        self._is_closed = True
+        self._cell.reader = None
+        if (local := self._locals.if_made()) is not None and local.instance in instances():
+            local.refresher.stop()
+            end(local.instance, (CLOSING_S if timeout is None else timeout) if graceful else 0)
+            instances().discard(local.instance)
+
+    def diagnosis(self) -> str:
+        """See `Backend`."""
+        return "" if (local := self._locals.if_made()) is None else local.instance.diagnosis()
+
+    # ----------------------------------------------------------------------------------------------------------- calls
+
+    def _instance_for(self, request: bytes) -> Instance:
+        local = self._local()
+        local.refresher.notice()
+        if len(request) > MAX_REQUEST_BYTES:
+            raise too_large(len(request))
+        return local.instance
+
+    def _limit_s(self, timeout_s: float | None) -> float:
+        if timeout_s is not None:
+            check_seconds("timeout", timeout_s)
+        if (limit_s := self._timeout_s if timeout_s is None else timeout_s) <= 0:
+            raise late_error("", is_sent=False)
+        return limit_s
+
+    def _ask(self, request: bytes, timeout_s: float | None, *, is_read: bool) -> bytes:
+        return ask(self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read)
+
+    async def _ask_async(self, request: bytes, timeout_s: float | None, *, is_read: bool, leases: int = 0) -> bytes:
+        return await ask_async(
+            self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read, leases=leases
+        )
+
+    def send(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
+        return self._ask(request, timeout_s, is_read=False)
+
+    async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
+        """See `Backend`."""
+        return await self._ask_async(request, timeout_s, is_read=False)
+
+    def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        with as_a_read():
+            return outcome(self._ask(encode(command), timeout_s, is_read=True))
+
+    async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
+        """See `Backend`."""
+        with as_a_read():
+            return outcome(await self._ask_async(encode(command), timeout_s, is_read=True))
+
+    # ----------------------------------------------------------------------------------------------------- the replica
+
+    def fence(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        self._ask(b"", left_of(deadline), is_read=True)
+        return self._locals.get().view
+
+    async def fence_async(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        await self._ask_async(b"", left_of(deadline), is_read=True)
+        return self._locals.get().view
+
+    async def _refresh(self, leases: int, timeout_s: float) -> None:
+        await self._ask_async(b"", timeout_s, is_read=True, leases=leases)
+
+    def view(self, *, leased: bool = False) -> View | None:
+        """See `Backend`. No lease covers all keys."""
+        return None if leased or self._is_closed else self._local().view
+
+    def leased_view(self, prefix: bytes) -> View | None:
+        """See `Backend`."""
+        view = self._local().view
+        return view if self._cell.covers(prefix) else None
+
+    def watched_view(self) -> View:
+        """See `Backend`."""
+        local = self._local()
+        self._cell.use.accept(WATCHED_AGE_S)
+        local.refresher.notice()
+        return local.view
+
+    def metrics(self) -> Sequence[Metric]:
+        """See `Backend`."""
+        return () if self._is_closed else report.metrics_of(self.instance)
+
+    def overview(self) -> Overview:
+        """See `Backend`."""
+        return report.overview_of(self._locals.get().instance)
+
+    def allow_all_kinds(self) -> tuple[int, int]:
+        """Rule 24. Returns the highest kind of effect that may be written, before and afterwards."""
+        instance, deadline, found = self.instance, now_s() + self._timeout_s, list[int]()
+        while not found or found[-1] < KINDS:
+            self.fence(deadline)
+            instance.author.raises_kinds = True
+            if (ledger := instance.copy.ledger) is not None:
+                found.append(ledger.kinds)
+        return found[0], found[-1]
+
+    def count(self) -> int:
+        """See `Backend`. It takes a fence, since nothing else keeps the copy recent."""
+        return self.fence(None).count()
+
+    def state_hash(self) -> int:
+        """See `count`."""
+        return self.fence(None).state_hash
+
+
+def finish_all() -> None:
+    """A short-lived process may be the author that has to write a snapshot."""
+    for instance in list(instances()):
+        if instance.upkeep.is_busy:
+            with contextlib.suppress(Overdue, RuntimeError):
+                background().run(instance.finish, CLOSING_S)
+
+
+instances = PerProcess(WeakSet[Instance]).get
+ending.giving_back.append(finish_all)
