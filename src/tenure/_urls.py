@@ -78,7 +78,7 @@ class Parts(NamedTuple):
 def without_password(url: str) -> str:
     """Return a URL for a message. It hides more than the password if the URL is malformed."""
     if (scheme := SCHEME.search(url)) is None:
-        return SECRET_SETTING.sub(r"\1***", url)
+        return SECRET_SETTING.sub(r"\1***", re.sub(r"(?s):.*@", ":***@", url))
     slashes = "//" if url.startswith("//", scheme.end()) else "/"
     credentials, rest = split_credentials(url[scheme.end() :].removeprefix(slashes))
     shown = ""

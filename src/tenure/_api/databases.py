@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tenure._api import commands, reads
+from tenure._api import commands, reads, spans
 from tenure._api.codec import UNDECIDED, LeaseReads, encode, transaction
 from tenure._api.commands import deadline_of, left_of, outcome
 from tenure.errors import Timeout
@@ -80,19 +80,19 @@ class Database:
             if (found := look(view, False)) is not UNDECIDED:
                 return found
             with reads.as_a_read():
-                backend.send(encode([b"EXISTS", *keys], self._number), left_of(deadline))
+                spans.send(backend, encode([b"EXISTS", *keys], self._number), left_of(deadline))
             if (view := backend.fence(deadline)) is not None:
                 return look(view, True)
         return self._ask_leader([command, *keys], left_of(deadline))
 
     def _ask_leader(self, command: list[bytes], timeout_s: float | None) -> Any:
-        return outcome(self._backend.query([b"TENURE.CALL", encode(command, self._number)], timeout_s))
+        return outcome(spans.query(self._backend, [b"TENURE.CALL", encode(command, self._number)], timeout_s))
 
     # ---------------------------------------------------------------------------------------------------------- writes
 
     def write(self, *command: bytes) -> Any:
         """Send a Redis command on strings or keys, and return its reply."""
-        return outcome(self._backend.send(encode(command, self._number), self._timeout_s))
+        return outcome(spans.send(self._backend, encode(command, self._number), self._timeout_s))
 
     def set_many(self, pairs: Mapping[bytes, bytes], ttl_ms: int) -> None:
         """Set several keys at once; a TTL of 0 is none."""
@@ -102,7 +102,7 @@ class Database:
         request = transaction.encode(self._number, 0, {}, [], {key: (value, ttl_ms) for key, value in pairs.items()})
         deadline = deadline_of(self._timeout_s)
         for _ in range(MAX_ATTEMPTS):  # the leader refuses a transaction while many expired keys are left
-            said, _ = transaction.decode(self._backend.send(request, left_of(deadline)))
+            said, _ = transaction.decode(spans.send(self._backend, request, left_of(deadline)))
             if said == transaction.FULL:
                 raise commands.refusal("OOM")
             if said == transaction.DONE:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import logging
 import os
 import re
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = ["listen_flags", "member_of", "settings_table"]
 
+logger = logging.getLogger("tenure.engine")
+
 ANY_PORT = "127.0.0.1:0"  # stands in for the address of a member that has no peers
 BETWEEN_MEMBERS = re.compile(r"[\s,;]+(?=\d+=)")
 AS_IN_THE_FILE = ("cluster", "redis_password_file", "admin_token_file")
@@ -35,6 +38,11 @@ def member_of(location: Directory | SettingsFile, given: MemberArguments) -> tup
     """
     has_variables = any(map(variable, (*variables.MEMBER, *variables.SETTINGS)))
     if isinstance(location, Directory) and not (location.takes_variables and has_variables):
+        if variable("members") and not variable("url") and given.members is None:
+            logger.warning(
+                "TENURE_MEMBERS is ignored, so the store in %s is this machine's own: set TENURE_URL to that directory",
+                location.name,
+            )
         return directory_named(location.name), given
     from tenure._configuration.settings_file import parse_settings  # it loads the admin server
 

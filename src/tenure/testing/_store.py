@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from tenure._api.groups import Groups
     from tenure._api.locks.blocks import Caller
     from tenure._api.services.schedule_plans import Plan
-    from tenure._api.services.settings import LiveSettings
     from tenure.testing._jobs import DrivenScheduler
     from tenure.testing._memory import MemoryBackend
 
@@ -43,10 +42,6 @@ class SandboxServices(Services):
         if take_part:
             schedule.start()
         return schedule
-
-    def feeds(self) -> list[LiveSettings]:
-        """Those of all settings objects."""
-        return list(self._feeds.values())
 
 
 class SandboxStore(Store):

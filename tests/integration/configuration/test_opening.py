@@ -179,6 +179,13 @@ def test_a_wrong_variable_is_named(values, cause, variables):
     assert "sesame" not in str(caught.value)
 
 
+def test_members_without_the_url_cause_a_warning(variables, caplog):
+    variables(members="1=127.0.0.1:1,2=127.0.0.1:2", member_id=2)
+    with tenure.open("data") as store:
+        assert store.engine.member_id == 1
+    assert "TENURE_MEMBERS is ignored" in caplog.text
+
+
 def test_a_mistyped_variable_causes_a_warning(variables, caplog):
     variables(url="data", memberid=2)
     tenure.open().close()

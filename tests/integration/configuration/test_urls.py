@@ -127,6 +127,7 @@ def test_a_directory_that_a_program_spells_out_is_taken_as_it_is(name, variables
         ("postgresql://app:sesame/shop", "postgresql://***"),
         ("redis://sesame@a:1", "redis://***@a:1"),
         ("host=db password=sesame", "host=db password=***"),
+        ("app:sesame@db/shop", "app:***@db/shop"),
         ("/var/lib/shop", "/var/lib/shop"),
     ],
 )

@@ -16,7 +16,7 @@ from tests.ports import free_addresses
 
 import tenure
 
-ENVIRONMENT = {
+ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "TENURE_URL"} | {
     "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
     "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
     "PYTHONUNBUFFERED": "1",
@@ -48,7 +48,7 @@ class Processes(contextlib.AbstractContextManager):
     def start(self, command, cwd, variables):
         with (self.folder / f"log-{len(self.started)}").open("w") as log:
             process = subprocess.Popen(
-                ["bash", "-c", f"exec {command}"], cwd=cwd, env=os.environ | ENVIRONMENT | variables,
+                ["bash", "-c", f"exec {command}"], cwd=cwd, env=ENVIRONMENT | variables,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
             )  # fmt: skip
         self.started.append(process)
@@ -57,7 +57,7 @@ class Processes(contextlib.AbstractContextManager):
     def run(self, command, cwd, variables, code=0):
         """Return the output of a command that must end with `code`."""
         done = subprocess.run(
-            ["bash", "-c", command], cwd=cwd, env=os.environ | ENVIRONMENT | variables,
+            ["bash", "-c", command], cwd=cwd, env=ENVIRONMENT | variables,
             capture_output=True, text=True, check=False, timeout=120,
         )  # fmt: skip
         assert done.returncode == code, done.stdout + done.stderr

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 import pytest
 from tests.integration.frameworks.instances import ask, three_members
 from tests.ports import free_port, free_ports
+from tests.postgresql_server import new_store
 from tests.tree import ROOT
 
 from tenure.testing import Cluster
@@ -48,6 +49,15 @@ def test_its_own_tests_pass_and_open_no_real_store(example, processes, name, opt
     assert not (folder / "data").exists()
 
 
+def test_djangos_workers_get_the_sandbox_also_if_they_are_not_forked(example, processes):
+    folder = example("site")
+    manage = folder / "manage.py"
+    spawning = '    import multiprocessing\n    multiprocessing.set_start_method("spawn")\n    execute_from'
+    manage.write_text(manage.read_text().replace("    execute_from", spawning))
+    assert "Ran 6 tests" in processes.run("python manage.py test --parallel 2", folder, {})
+    assert not (folder / "data").exists()
+
+
 def test_the_shop_starts_and_closes_as_its_readme_says(example, processes):
     folder, port = example("shop"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} --port {port}", folder, {})
@@ -68,13 +78,21 @@ def test_the_site_starts_and_shows_a_banner_as_its_readme_says(example, processe
 # ------------------------------------------------------------------------------------------------- a rolling restart
 
 
-@pytest.fixture(params=["directory", "three members", "URL of members"])
+@pytest.fixture(
+    params=["directory", "three members", "PostgreSQL", pytest.param("URL of members", marks=pytest.mark.no_share)]
+)
 def machines(request, tmp_path):
     """The variables of three instances."""
     if request.param == "directory":
         yield [{"TENURE_URL": str(tmp_path / "data")}] * 3
     elif request.param == "three members":
         yield three_members(*(tmp_path / f"member-{id}" for id in (1, 2, 3)))
+    elif request.param == "PostgreSQL":
+        url = new_store()
+        folders = [tmp_path / f"machine-{number}" for number in range(3)]  # so that they share no copy
+        for one in folders:
+            one.mkdir()
+        yield [{"TENURE_URL": url, "TMPDIR": str(one)} for one in folders]
     else:
         with Cluster(3, redis=True) as cluster:
             yield [{"TENURE_URL": "tenure://" + ",".join(one.redis_address for one in cluster.engines.values())}] * 3
