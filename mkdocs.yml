@@ -67,6 +67,7 @@ nav:
       - workers.md
       - postgresql.md
       - recipes.md
+      - django.md
   - Build:
       - transactions-and-locks.md
       - flags-limits-schedules.md

@@ -51,6 +51,7 @@ DOCUMENTS = [
 ]
 ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the tests that run them
     "docs/recipes.md": "tests/integration/docs/test_recipes.py",
+    "docs/django.md": "tests/integration/docs/test_recipes.py",
     "docs/c-interface.md": "tests/integration/capi/test_example.py",
 }
 DATABASE = "postgresql://app@db/shop"  # stands for a new one

@@ -12,7 +12,7 @@ from tests.postgresql_server import new_store
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
-from tenure.testing import Cluster
+from tenure.testing import Cluster, Sandbox
 
 
 @dataclass(frozen=True)
@@ -21,6 +21,7 @@ class Way:
 
     open: Callable  # takes a folder, and returns a context manager of the store
     refuses: dict[str, type[Exception]]
+    starts_runs: bool = True  # by itself
 
 
 def member(folder):
@@ -84,5 +85,6 @@ WAYS = {
     "connection": Way(connection, NEEDS_A_MEMBER),
     "postgresql": Way(postgresql, {}),
     "shared postgresql": Way(shared_postgresql, {}),
+    "sandbox": Way(lambda folder: Sandbox().store, {}, starts_runs=False),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }
