@@ -107,7 +107,9 @@ cdef class CopyCell:
     def has_lease(self, int number) -> bool:
         """Whether the prefix of this number is leased. It leaves no mark."""
         cdef CopyReader reader = current_of(self)
-        return reader is not None and is_ours(reader.view) and 0 <= number < MAX_PREFIXES and is_leased(reader.freshness, number)
+        if reader is None or not is_ours(reader.view) or not 0 <= number < MAX_PREFIXES:
+            return False
+        return is_leased(reader.freshness, number)
 
     def covers(self, bytes prefix not None) -> bool:
         """Whether a state that is pinned after this call has the linearizable values of all keys with this prefix."""
