@@ -10,11 +10,11 @@ import time
 
 import pytest
 from tests.integration.cli.processes import plain
+from tests.integration.services.runs import run_here
 
 import tenure.admin
 from tenure._api import problems
 from tenure._api.services import schedule_runner, settings_catalog
-from tenure._api.services.run_now import run_here
 
 from .endpoints import TOKEN
 

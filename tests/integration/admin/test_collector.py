@@ -12,11 +12,11 @@ import time
 
 import pytest
 from tests.integration.cli.processes import environment, wait_until
+from tests.integration.services.runs import run_here
 from tests.slowness import took_less
 
 import tenure
 from tenure._api.backend import Metric
-from tenure._api.services.run_now import run_here
 from tenure.errors import LockHeld
 
 client = pytest.importorskip("prometheus_client")

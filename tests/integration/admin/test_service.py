@@ -17,12 +17,12 @@ import pytest
 from click.testing import CliRunner
 from tests.integration.cli.processes import tenure as tenure_command
 from tests.integration.cli.processes import wait_until
+from tests.integration.services.runs import run_here
 
 import tenure
 import tenure.admin
 from tenure._api.backend import Metric, Overview
 from tenure._api.services import limit_refusals, schedule_runner, schedules, settings_catalog
-from tenure._api.services.run_now import run_here
 from tenure._api.services.schedule_records import Record
 from tenure._api.services.settings_fields import fields_of
 from tenure.cli.app import app

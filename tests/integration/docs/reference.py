@@ -19,12 +19,12 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import click
+from tests.integration.services.runs import run_here
 from tests.ports import free_addresses
 
 import tenure._redis.commands.every
 import tenure._redis.connections.session
 from tenure import errors
-from tenure._api.services.run_now import run_here
 from tenure._observation.families import text_of
 from tenure._observation.metrics import process_metrics, store_metrics
 from tenure._observation.store_report import StoreReport

@@ -17,7 +17,6 @@ import tenure
 from tenure._api import problems
 from tenure._api.services import schedule_runner
 from tenure._api.services.jobs import caller_of
-from tenure._api.services.run_now import run_here
 from tenure._api.services.schedule_records import Record
 from tenure._process import background
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
@@ -357,21 +356,6 @@ def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
     assert (schedule.next_run(), list(store.keys())) == (next_run, [KEY.encode()])
     assert own_runs.empty()
     assert runs.empty()
-
-
-def test_a_run_in_the_caller_is_recorded_and_its_outcome_is_the_callers(store):
-    @store.every(RARELY, name="job", take_part=False)
-    async def job(run):
-        assert job.last_run().state == "running"
-        return 1 / store.json["divisor"], run.token
-
-    store.json["divisor"] = 0
-    with pytest.raises(ZeroDivisionError):
-        run_here(job)
-    assert (job.last_run().state, job.last_run().error) == ("failed", "ZeroDivisionError: division by zero")
-    store.json["divisor"] = 4
-    assert run_here(job) == (0.25, job.last_run().token)
-    assert job.last_run().state == "done"
 
 
 def test_the_record_counts_failures_and_keeps_the_last_success(connect):

@@ -1,36 +1,18 @@
-"""Runs of a schedule outside of its timetable.
-
-`request_run` leaves the run to a process that takes part, and needs only the schedule's name. `run_here` makes the run
-in the caller, with the lock and the record of any other run. Any thread but the background thread.
-"""
+"""Asks for a run of a schedule outside of its timetable. A process that takes part makes it."""
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 import time
-from contextlib import contextmanager
-from dataclasses import replace
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._api import commands, reads
 from tenure._api.commands import deadline_of, left_of
-from tenure._api.locks import Lock
-from tenure._api.services.jobs import Run, failure_text, span_of
-from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record, replace_record
-from tenure._api.services.timetables import date_of
-from tenure._process.background import background
-from tenure._process.clock import now_s
-from tenure._process.waiting import Flag
+from tenure._api.services.schedule_records import RECORDS, REQUESTS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Iterator
-
     from tenure._api.backend import Backend
-    from tenure._api.services.schedules import Schedule
 
-__all__ = ["request_run", "run_here"]
+__all__ = ["request_run"]
 
 
 def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
@@ -41,44 +23,3 @@ def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
     request = commands.set(REQUESTS + name, b"%d" % (time.time() * 1000), None, None)
     commands.outcome(backend.send(request, left_of(deadline)))
     return True
-
-
-def run_here(schedule: Schedule[Any, Any]) -> Any:
-    """Make one run in this thread, after any that is under way. Returns or raises what the function does.
-
-    A coroutine function gets a new event loop. The process need not take part in the schedule.
-    """
-    with recorded_run(schedule) as run:
-        result = schedule._call(run)
-        return asyncio.run(awaited(result)) if inspect.isawaitable(result) else result
-
-
-async def awaited(result: Awaitable[Any]) -> Any:
-    return await result
-
-
-@contextmanager
-def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
-    plan, backend = schedule._plan, schedule._scheduler().backend
-
-    def write(expected: bytes | None, record: Record) -> bytes | None:
-        return background().run(partial(replace_record, backend, plan.key, expected, record))
-
-    with Lock(backend, plan.key, plan.ttl, None) as lock:
-        while True:  # a runner writes a first record or a new timetable without the lock
-            seen = reads.read(backend, reads.VALUE, [plan.key], None)
-            now_ms, began = backend.date_ms(), now_s()
-            last = Record(now_ms, "new") if seen is None else Record.decode(plan.key, seen)
-            record = plan.record(replace(last.following(max(now_ms, last.due_ms + 1)), token=lock.token))
-            if (written := write(seen, record)) is not None:
-                break
-        run, error = Run(date_of(record.due_ms, plan.zone), 1, lock.token, lock.lost, Flag()), None
-        try:
-            with span_of(plan.name, run):
-                yield run
-        except BaseException as raised:
-            error = failure_text(raised)
-            raise
-        finally:
-            took_ms = round((now_s() - began) * 1000)
-            write(written, record.ended(error, now_ms + took_ms, took_ms))
