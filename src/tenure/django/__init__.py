@@ -1,10 +1,4 @@
-"""tenure as a Django app: add "tenure.django" to `INSTALLED_APPS`, and set `TENURE_URL`. See docs/django.md.
-
-    from tenure.django import store
-
-Attributes:
-    store: the project's `tenure.Store`, shared by all its processes. It is opened when it is first imported.
-"""
+"""tenure as a Django app: add "tenure.django" to `INSTALLED_APPS`, and set `TENURE_URL`. See docs/django.md."""
 
 from __future__ import annotations
 
@@ -13,7 +7,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from tenure.store import Store
 
-    store: Store
+
+store: Store
+"""The project's store, shared by all its processes on a machine. It is opened when it is first imported."""
 
 __all__ = ["store"]
 

@@ -6,7 +6,6 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 from tests.integration.cli.processes import wait_until
@@ -233,7 +232,7 @@ def test_a_reset_also_drops_the_counts_that_are_not_sent_yet(store):
 @pytest.mark.parametrize("limit", [8, 40])
 def test_a_sliding_window_weighs_the_previous_one(connect, monkeypatch, exact, limit):
     def passed_at(hours):
-        monkeypatch.setattr(limit_windows, "time", SimpleNamespace(time_ns=lambda: int(hours * HOUR * 1e9)))
+        monkeypatch.setattr(limit_windows, "wall_ms", lambda: int(hours * HOUR * 1000))
         with connect() as store:
             assert hours < 7 or not store.limit("k", 1, per=HOUR, sliding=True), "and the process has seen the counts"
             return sum(store.limit("k", limit, per=HOUR, sliding=True, exact=exact).allowed for _ in range(limit + 2))
