@@ -16,11 +16,16 @@ from tests.ports import free_addresses
 
 import tenure
 
-ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "TENURE_URL"} | {
+ENVIRONMENT = {
     "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
     "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
     "PYTHONUNBUFFERED": "1",
 }
+
+
+def environment(variables):
+    """A developer's own `TENURE_URL` must not reach the examples."""
+    return {name: value for name, value in os.environ.items() if name != "TENURE_URL"} | ENVIRONMENT | variables
 
 
 def three_members(*directories):
@@ -48,7 +53,7 @@ class Processes(contextlib.AbstractContextManager):
     def start(self, command, cwd, variables):
         with (self.folder / f"log-{len(self.started)}").open("w") as log:
             process = subprocess.Popen(
-                ["bash", "-c", f"exec {command}"], cwd=cwd, env=ENVIRONMENT | variables,
+                ["bash", "-c", f"exec {command}"], cwd=cwd, env=environment(variables),
                 stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
             )  # fmt: skip
         self.started.append(process)
@@ -57,7 +62,7 @@ class Processes(contextlib.AbstractContextManager):
     def run(self, command, cwd, variables, code=0):
         """Return the output of a command that must end with `code`."""
         done = subprocess.run(
-            ["bash", "-c", command], cwd=cwd, env=ENVIRONMENT | variables,
+            ["bash", "-c", command], cwd=cwd, env=environment(variables),
             capture_output=True, text=True, check=False, timeout=120,
         )  # fmt: skip
         assert done.returncode == code, done.stdout + done.stderr
