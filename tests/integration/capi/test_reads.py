@@ -15,6 +15,7 @@ import pytest
 import redis
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers, until
+from tests.postgresql_server import new_store
 from tests.slowness import fast_enough
 
 import tenure
@@ -391,3 +392,17 @@ def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
     assert answer(guest, reader, b"key") == b"after"
     own.close()
     assert reader.get(b"key", FOR_EVER) == guest.ASK
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shared", [False, True])
+def test_over_postgresql_a_handle_reads_leased_prefixes_and_recent_copies(guest, shared):
+    with tenure.open(new_store(), read_mostly=["flags/"], shared=shared) as store:
+        reader = guest.Reader(store)
+        store.set_many({"flags/a": b"leased", "other": b"recent"})
+        until(lambda: store.get("flags/a") and reader.get(b"flags/a", 0) == b"leased")
+        assert reader.get(b"other", 0) == guest.ASK
+        assert reader.get(b"other", FOR_EVER) == b"recent"
+        store["flags/a"] = b"new"
+        assert reader.get(b"flags/a", 0) in {guest.ASK, b"new"}
+    assert reader.get(b"other", FOR_EVER) == guest.ASK

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.integration.cli.processes import wait_until
+from tests.postgresql_server import new_store
 from tests.slowness import took_less
 from tests.threads import threads_of
 
@@ -17,8 +18,17 @@ import tenure
 FEW = 24  # the member of `connect` runs in this process, so both ends of a connection count
 
 
-@pytest.fixture(params=["open", "shared", "connect"])
+@pytest.fixture(
+    params=["open", "shared", "connect", pytest.param("postgresql", marks=[pytest.mark.long, pytest.mark.no_share])]
+)
 def store(request, tmp_path):
+    if request.param == "postgresql":
+        with tenure.open(new_store()) as chosen:
+            chosen.waiting = lambda: sum(
+                call.patient_until > 0 for call in chosen._backend.instance.calls.writes.copy().values()
+            )
+            yield chosen
+        return
     with contextlib.ExitStack() as stack:
         member = tenure.open(tmp_path / "data", shared=request.param == "shared", redis="127.0.0.1:0")
         stack.enter_context(member)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.certificates import Authority
 from tests.integration.postgresql.places import await_lease, counts, is_free, statements, timed
 from tests.integration.sharing.workers import until
 from tests.postgresql_server import bouncer
@@ -271,3 +273,21 @@ def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(plac
     until(lambda: not one.limit("login", 3, per=3600))
     other.reset_limit("login", per=3600)
     until(lambda: one.limit("login", 3, per=3600), 10)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shared", [False, True])
+def test_tls_with_a_verified_name(own_place, tmp_path, monkeypatch, shared):
+    authority = Authority(tmp_path)
+    issued, server = authority.issue(), own_place.server
+    for source, name in ((issued.certificate, "server.crt"), (issued.key, "server.key")):
+        shutil.copy(source, server.data / name)
+        os.chown(server.data / name, server.data.stat().st_uid, -1)
+        (server.data / name).chmod(0o600)
+    server.set("ssl", "on")
+    monkeypatch.chdir(tmp_path)
+    url = server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt")
+    store, large = own_place.open(url, shared=shared), os.urandom(5 << 20)
+    store.set("large", large, timeout=40)
+    assert own_place.open(url).get("large", timeout=40) == large
+    assert own_place.sql("SELECT count(*) FROM pg_stat_ssl WHERE ssl") == [(2,)]
