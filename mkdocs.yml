@@ -116,3 +116,4 @@ nav:
           - internals/design/0017-limits-and-schedules.md
           - internals/design/0018-a-good-guest.md
           - internals/design/0019-grants.md
+          - internals/design/0021-eviction.md

@@ -14,7 +14,7 @@ import os
 import warnings
 from datetime import timedelta
 from fractions import Fraction
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 from tenure.errors import InvalidArgument
 
@@ -44,6 +44,19 @@ LIMITS = {
     "max_pending_reads": MAX_COUNT,
     "max_frame_bytes": MAX_FRAME_BYTES,
 }
+
+EvictionPolicy: TypeAlias = Literal[  # in the order of `Policy` in _store/memory_settings.pxd
+    "noeviction",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+]
+EVICTION_POLICIES: tuple[str, ...] = get_args(EvictionPolicy)
+CLIENT_DATABASES = 16
 
 CREDENTIAL_FILES = ("secret_file", "certificate_file", "key_file", "authority_file")
 
@@ -148,9 +161,15 @@ class Config:
         max_snapshot_hold_bytes: How much of the log a leader keeps in memory for a member that is loading a snapshot;
             each command counts 256 bytes extra. Above this size the member starts again with the latest snapshot.
             Values: at least 1.
-        max_memory_bytes: The memory that the items of the key-value store may take. Above it, writes that could make
-            the store larger are refused with `StoreFull`; reads and deletions still work. None: no limit but the
-            machine's. Values: at least 1.
+        max_memory_bytes: The memory that the items of the key-value store may take. At this limit, keys are evicted
+            where the next two settings allow it. If there are none, writes that could make the store larger are refused
+            with `StoreFull`; reads and deletions still work. None: no limit but the machine's. Values: at least 1.
+        eviction_policy: Which keys are evicted first, as Redis's `maxmemory-policy` says it. It applies to
+            `evictable_databases`, or to all databases if that is empty. Values: "noeviction", "allkeys-lru",
+            "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random" or "volatile-ttl".
+        evictable_databases: The Redis databases that hold a cache. No key of another one is evicted. With
+            "noeviction", these databases follow "allkeys-lru", except for database 0, which has the keys of the Python
+            API. Values: a list of numbers from 0 to 15.
         max_stream_bytes: The memory that the records of all DynamoDB streams may take together. Above it, the oldest
             records are dropped before they are a day old. None: 256 MiB, or a quarter of `max_memory_bytes` if that is
             less. Use the same value on all members. Values: at least 1.
@@ -205,6 +224,8 @@ class Config:
     snapshot_every: int = 10_000
     max_snapshot_hold_bytes: int = 256 << 20
     max_memory_bytes: int | None = None
+    eviction_policy: EvictionPolicy = "noeviction"
+    evictable_databases: tuple[int, ...] = ()
     max_stream_bytes: int | None = None
     fsync: Literal["always", "never"] = "always"
     stall_limit_s: float | None = None
@@ -225,6 +246,7 @@ class Config:
         self._check_times()
         self._fit_frames()
         self._check_sizes()
+        self._check_eviction()
         self._check_files()
         if self.fsync == "never":
             warnings.warn(
@@ -311,6 +333,16 @@ class Config:
         if self.max_uncommitted_bytes < self.max_message_bytes:
             raise refuse("max_uncommitted_bytes", "must hold at least one message of max_message_bytes")
 
+    def _check_eviction(self) -> None:
+        if self.eviction_policy not in EVICTION_POLICIES:
+            raise refuse("eviction_policy", f"{self.eviction_policy!r} is none of {', '.join(EVICTION_POLICIES)}")
+        given: object = self.evictable_databases
+        if not isinstance(given, tuple | list | set | frozenset) or not all(
+            type(one) is int and 0 <= one < CLIENT_DATABASES for one in given
+        ):
+            raise refuse("evictable_databases", f"{given!r} is not a list of numbers from 0 to 15, such as [1]")
+        object.__setattr__(self, "evictable_databases", tuple(sorted(set(given))))
+
     def _check_files(self) -> None:
         for field in CREDENTIAL_FILES:
             name: object = getattr(self, field)
@@ -392,6 +424,8 @@ class Config:
             "tells_address": self.tells_address,
             "max_frame_bytes": self.max_frame_bytes,
             "max_queued_bytes": self.max_queued_bytes,
+            "eviction_policy": EVICTION_POLICIES.index(self.eviction_policy),
+            "evictable_databases": sum(1 << database for database in self.evictable_databases),
             **({} if self.max_memory_bytes is None else {"max_memory_bytes": self.max_memory_bytes}),
         }
 

@@ -19,6 +19,7 @@ from tenure._dev.endpoint import encode_message
 from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
 from tenure._host.peers.roster import RosterView
 from tenure._net import frame, handshake
+from tenure._redis.encodings.rdb import crc64
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
@@ -83,6 +84,7 @@ def frames() -> dict[str, bytes]:
         "stream": b"".join(stream),
         "refused": frame.build(kinds["refused"], 0, refused(3)),
         "data": frame.build(kinds["data"], 2, bytes(range(64))),
+        "reads": frame.build(kinds["data"], 20, struct.pack("<IQQ", 0, 7 << 32 | 1, 2**64 - 1)),
         "empty": frame.build(kinds["data"], 0, b""),
         "half": stream[-1][:-9],
     }
@@ -185,6 +187,19 @@ def array(*arguments: bytes) -> bytes:
     return b"*%d\r\n" % len(arguments) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in arguments)
 
 
+def payload(value: bytes, version: int) -> bytes:
+    versioned = value + struct.pack("<H", version)
+    return versioned + struct.pack("<Q", crc64(versioned))
+
+
+DATE = struct.pack("<q", 5000)
+EXPIRING_HASHES = [  # Redis's large and small one, and Valkey's
+    payload(b"\x18" + DATE + b"\x02\x01\x01a\x011\x00\x01b\x012", 12),
+    payload(b"\x19" + DATE + b"\x16\x16\0\0\0\x03\0\x81a\x02\x01\x01\xf4" + DATE + b"\x09\xff", 12),
+    payload(b"\x16\x01\x01a\x011" + DATE, 80),
+]
+FIELD_END = b"\x01\x01\x10\x00\x04hash\x88\x27\x05field"  # an entry: that field of that hash expires at 5000 ms
+
 REQUESTS = [
     (b"SET", b"k", b"1"), (b"SET", b"k", b"v", b"PX", b"100", b"NX", b"GET"), (b"SET", b"k", b"v", b"KEEPTTL", b"XX"),
     (b"SET", b"k", b"v", b"EXAT", b"9"), (b"SETEX", b"k", b"1", b"v"), (b"PSETEX", b"k", b"2", b"v"),
@@ -217,6 +232,13 @@ REQUESTS = [
     (b"DUMP", b"z"),
     (b"RESTORE", b"r", b"0", b"\0\3abc\x0b\0" + bytes(8)), (b"RENAME", b"s", b"l"), (b"SWAPDB", b"0", b"3"),
     (b"OBJECT", b"ENCODING", b"z"), (b"PUBLISH", b"c", b"m"), (b"BLPOP", b"none", b"0"),
+    (b"HSETEX", b"h", b"FNX", b"PX", b"9", b"FIELDS", b"2", b"a", b"1", b"b", b"2"),
+    (b"HEXPIRE", b"h", b"5", b"GT", b"FIELDS", b"1", b"a"), (b"HPTTL", b"h", b"FIELDS", b"1", b"a"), (b"DUMP", b"h"),
+    (b"HGETEX", b"h", b"PERSIST", b"FIELDS", b"1", b"a"), (b"HGETDEL", b"h", b"FIELDS", b"1", b"a"),
+    (b"HSCAN", b"h", b"0", b"NOVALUES"), (b"ZRANK", b"z", b"a", b"WITHSCORE"), (b"XREAD", b"STREAMS", b"x", b"+"),
+    (b"TENURE.CONFIG", b"maxmemory-policy", b"allkeys-lfu", b"evictable-databases", b"0,3"),
+    *((b"RESTORE", b"e", b"0", payload, b"REPLACE", b"FREQ", b"9") for payload in EXPIRING_HASHES),
+    (b"OBJECT", b"FREQ", b"e"), (b"TENURE.EVICTABLE", b"1"), (b"TENURE.CONFIG", b"maxmemory", b"21kb"),
 ]  # fmt: skip
 
 INLINE = [b"PING\r\n", b'SET k "a\\x41\\n\\"" \r\n', b"GET 'it\\'s'\n", b"\r\n", b"  ECHO\thi  \r\n", b"A\0B\r\n"]
@@ -327,12 +349,15 @@ def snapshots() -> dict[str, bytes]:
 
 def programs() -> dict[str, bytes]:
     entries = record_formats.entries()
+    every = list(entries)
+    entries["field end"] = FIELD_END
 
     def program(until_dump: int, names: list[str]) -> bytes:
         return bytes([until_dump]) + b"".join(struct.pack("<H", len(entries[name])) + entries[name] for name in names)
 
     found = {name: program(1, ["string", "hash", name, "set"]) for name in entries}
-    found["all"] = program(9, list(entries))
+    found["all"] = program(9, every)
+    found["field end dumped"] = program(2, ["hash", "field end", "lose", "hash", "field end", "swap", "flush"])
     return found
 
 
@@ -353,6 +378,9 @@ def dumps() -> dict[str, bytes]:
     store.logged(101)
     store.apply(101, 2, entry)
     found["many"] = b"".join(store.dump())
+    store.apply(102, 3, record_formats.entries()["hash"])
+    store.apply(103, 3, FIELD_END)
+    found["field end"] = b"".join(store.dump())
     return found
 
 

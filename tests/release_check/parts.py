@@ -62,11 +62,10 @@ def wheels() -> list[Step]:
 
 
 def server(program: Program) -> list[Step]:
-    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-m", "other_server", "tests/integration/migration")
+    folders = ("tests/integration/migration", "tests/unit/redis_commands")
+    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-m", "other_server", *folders)
     variables = {"TENURE_REDIS_SERVERS": PROGRAM}
-    left_out = (
-        "the comparison of replies, since tenure answers as Redis 7.0 and lacks later commands and TTLs of fields"
-    )
+    left_out = "the replies to commands that Redis 7.0 has, since tenure words them as that version does"
     return [Step("import and export", command, program=program, variables=variables, left_out=left_out)]
 
 

@@ -54,6 +54,15 @@ cdef struct Evaluation:
     # Called first. Above `max_bytes` (UINT64_MAX: no limit) the machine refuses to grow. No single value may exceed
     # `max_value_bytes`.
     void (*limit)(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil
+    # Called next, if ever: what the machine may remove to stay within `max_bytes`. `databases` has a bit for each.
+    void (*allow_eviction)(void* self, uint32_t policy, uint32_t databases) noexcept nogil
+    # On any member: whether it records which keys are read, to choose what to evict.
+    bint (*records_reads)(const void* self) noexcept nogil
+    # On any member, at each tick: how many records of reads are new, for the other members. They are valid until the next call
+    # of the machine.
+    size_t (*own_reads)(void* self, const uint64_t** records) noexcept nogil
+    # Records that another member has sent. They may be anything.
+    void (*others_reads)(void* self, const uint64_t* records, size_t count) noexcept nogil
     # On any member: the group's time is this machine's lease clock plus `ahead_ns`.
     void (*clock)(void* self, int64_t ahead_ns) noexcept nogil
     # On any member: the state holds everything that was committed before the lease clock showed `fresh_ns` (0: unknown), and

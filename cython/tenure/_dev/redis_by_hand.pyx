@@ -10,6 +10,7 @@ from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, FLAG_SESSION, Call, Key
 from tenure._redis.execute cimport check_request, execute_read, execute_atomic_write, resume_atomic_write
+from tenure._store.changes cimport EFFECT_KINDS
 from tenure._store.node cimport Root
 from tenure._store.store cimport (
     Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
@@ -35,6 +36,7 @@ cdef class RedisByHand:
         if self.leader == NULL or self.follower == NULL:
             raise MemoryError("no memory for two stores")
         store_lead(self.leader, 1, 0)
+        self.leader.head.kinds = EFFECT_KINDS - 1
 
     def __dealloc__(self):
         store_release(self.leader)

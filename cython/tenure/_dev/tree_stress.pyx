@@ -216,7 +216,7 @@ cdef class VersionedMap:
     def put(self, bytes key not None, bytes value not None) -> bytes | None:
         """Set a key in one atomic write, and return its old value."""
         cdef Item* old
-        self.begin(len(key) + len(value) + 64)
+        self.begin(len(key) + len(value) + 64 + 4096)      # new nodes included, so that a removal still fits afterwards
         old = tree_put(
             self.versions, &self.versions.head.databases[0].keys, self.shape,
             item_new(self.versions, self.shape, key_of(key), value, <uint32_t>len(value)))

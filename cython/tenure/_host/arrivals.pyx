@@ -19,6 +19,7 @@ from tenure._host.peers.peer_info cimport (
 )
 from tenure._host.peers.roster cimport DATA_ROSTER
 from tenure._host.replica cimport Replica
+from tenure._host.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
 from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
@@ -59,6 +60,10 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
         r = replica_of(host, divergence_group(bytes, size))
         if r != NULL and not divergence_agrees(r.member, peer, bytes, size):
             member_fail(r.member, OUTCOME_DIVERGED, OUTCOME_UNKNOWN)
+    elif kind == DATA_READS:
+        r = replica_of(host, shared_reads_group(bytes, size))
+        if r != NULL:
+            shared_reads_arrived(r.member, bytes, size)
     elif kind == DATA_ROSTER:
         greeted(host, peer, bytes, size, False)
     elif kind == DATA_IDENTITY:

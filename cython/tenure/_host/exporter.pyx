@@ -39,6 +39,7 @@ from tenure._store.mapping cimport (
     slot_file_new, slot_page_map, slots_begin, words_begin,
 )
 from tenure._store.node cimport Root
+from tenure._store.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
 from tenure._store.reading cimport View, is_ours, view_check
 from tenure._store.space cimport SLAB_BYTES, Space, space_at, space_disown, space_place, space_ready, space_room, space_take
 from tenure._store.store cimport Store, store_release, store_retain
@@ -250,11 +251,26 @@ cdef bint export_flush(void* self) noexcept nogil:
     return False
 
 
+cdef void pass_read(void* log, uint32_t hash, uint32_t count) noexcept nogil:
+    read_log_add(<ReadLog*>log, hash, count)
+
+
+cdef void gather_reads(Export* x) noexcept nogil:
+    """What attached processes have read counts as read by the member's own."""
+    cdef Attachment* a = attachments(x)
+    while a != NULL:
+        read_log_follow(&a.page.reads, x.store.eviction.databases)
+        if x.store.eviction.databases:
+            read_log_drain(&a.page.reads, pass_read, x.store.reads)
+        a = a.next
+
+
 cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     """A4: the lock on a slot page is free once no process has that page mapped, however it ended."""
     cdef Export* x = <Export*>self
     cdef Attachment** link = &x.attachments
     cdef size_t i
+    gather_reads(x)
     if monotonic_ns - x.swept_ns < SWEEP_NS:
         return
     x.swept_ns = monotonic_ns
@@ -317,6 +333,7 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     if a.page == NULL:
         return errno
     slots_begin(&a.page.slots)
+    read_log_follow(&a.page.reads, x.store.reads.databases.load(memory_order_relaxed))      # relaxed: each tick corrects it
     a.page.layout = x.layout
     a.page.clock_ns = clock_now_ns()
     a.page.clock_offset_ns = clock_offset_ns()

@@ -46,6 +46,7 @@ from tenure._host.peers.identity cimport identity_done, identity_step
 from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
 from tenure._host.peers.peer_info cimport peer_info_builds, peer_info_tick, greeting_is_due
 from tenure._host.replica cimport Replica
+from tenure._host.shared_reads cimport share_reads, shared_reads_due_ns
 from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
 from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
 from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
@@ -169,6 +170,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         transfer_tick(m, now_ns, monotonic_ns)
         snapshots_tick(m, monotonic_ns)
         divergence_tick(m, monotonic_ns)
+        share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
     if r.evaluator != NULL:
@@ -234,7 +236,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
             rest = min(rest, <int64_t>member_rest_ticks(r.member))
             due_ns = min(due_ns, member_due_ns(r.member, host.config.stall_limit_ns))
         if r.evaluator != NULL:
-            due_ns = min(due_ns, evaluator_due_ns(r.evaluator))
+            due_ns = min(due_ns, evaluator_due_ns(r.evaluator), shared_reads_due_ns(r.member))
         due_ns = min(due_ns, forwarder_due_ns(r.forwarder))
     due_ns = min(due_ns, links_due_ns(&host.peer_links))
     for i in range(host.fronts_count):

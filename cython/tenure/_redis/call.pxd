@@ -5,8 +5,8 @@ evaluating thread. Command functions do not know which. They find keys with `fin
 `changed`, and reply with `reply_...`. A read-only command gives the same reply both ways.
 
 A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads,
-then writes. A read that meets an expired key must not report it as gone, because another member may still see it. It sets
-`undecided`, and the call runs again as an atomic write, which removes the key first.
+then writes. A read that meets an expired key or field must not report it as gone, because another member may still see it.
+It sets `undecided`, and the call runs again as an atomic write, which removes the key first.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -14,6 +14,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from tenure._core.vec cimport Vec
 from tenure._store.elements cimport Type
 from tenure._store.node cimport Item, Key, Root
+from tenure._store.read_log cimport ReadLog
 from tenure._store.store cimport Store
 from tenure._store.versions cimport Savepoint
 
@@ -37,6 +38,8 @@ cdef enum CommandFlags:
     FLAG_MAY_READ = 1 << 13     # may turn out to only read: tried as a read first, as if it were FLAG_READ
     FLAG_WHILE_PAUSED = 1 << 14       # runs while a script is paused, and changes nothing (Redis: allow-busy)
     FLAG_DEDUPLICATED = 1 << 15         # it deduplicates its own retries
+    FLAG_NO_TOUCH = 1 << 16     # reading a key with it does not count as a use
+    FLAG_SHOWS_USE = 1 << 17    # the leader answers it from the uses of keys, so this member's reads are sent ahead
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM
@@ -74,6 +77,7 @@ cdef struct Call:
     bint lost                   # no memory for the reply
     uint64_t ticket             # identifies a call that may block; 0: it may not
     bint blocked                # it has blocked, and nothing was replied
+    ReadLog* reads              # records the keys that it finds; null: they do not count as used
     uint32_t found              # keyspace hits of a read; those of a write are counted in the store
     uint32_t absent             # ... and misses
     bint undone                 # it was aborted, and the reply says why: its changes must be undone

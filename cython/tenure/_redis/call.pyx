@@ -13,7 +13,10 @@ from tenure._store.effects cimport WHOLE_WRITE, end_of, key_find
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
 )
+from tenure._store.field_ends cimport field_ends_find
 from tenure._store.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
+from tenure._store.node cimport OWN_DATABASE
+from tenure._store.read_log cimport note_read
 from tenure._store.store cimport store_key
 
 cdef extern from "<algorithm>" namespace "std" nogil:
@@ -42,25 +45,31 @@ cdef extern from *:
 
 # ------------------------------------------------------------------------------------------------------------ looking
 
+cdef inline bint has_ended(const Call* c, const Item* item) noexcept nogil:
+    cdef int64_t end_ms = end_of(item) if item != NULL else 0
+    return end_ms != 0 and end_ms <= c.now_ms
+
+
 cdef Item* peek_key(Call* c, Key key) noexcept nogil:
     cdef Item* item
-    cdef int64_t end_ms
     cdef bint room
     if c.store != NULL:
         item = store_key(c.store, c.database, key, &room)
         c.full = c.full or not room
     else:
         item = key_find(c.base, c.root, c.database, key)
-        if item != NULL:
-            end_ms = end_of(item)
-            if end_ms != 0 and end_ms <= c.now_ms:
-                c.undecided = True
-                item = NULL
+        if item != NULL and (has_ended(c, item) or (
+                item.type == TYPE_HASH and c.database != OWN_DATABASE
+                and has_ended(c, field_ends_find(c.base, c.root, c.database, key)))):
+            c.undecided = True
+            item = NULL
     return item
 
 
 cdef Item* read_key(Call* c, Key key) noexcept nogil:
     cdef Item* item = peek_key(c, key)
+    if item != NULL and c.reads != NULL and not c.command.flags & FLAG_NO_TOUCH:
+        note_read(c.reads, c.database, key)
     if c.store == NULL and item != NULL:
         c.found += 1
     elif c.store == NULL:

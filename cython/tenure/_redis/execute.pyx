@@ -9,7 +9,7 @@ from tenure._net.resp cimport emit_error
 from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, reply_no_room
 from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.table cimport arity_fits, command_of
-from tenure._store.store cimport store_undo, store_atomic_write
+from tenure._store.store cimport store_atomic_write, store_is_full, store_undo
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -111,12 +111,13 @@ cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept n
     c.store = store
     c.base = store.versions.base
     c.root = &store.versions.head
+    c.reads = store.reads
     c.undecided = c.full = c.lost = c.undone = False
     c.resume = NULL
     store_atomic_write(store, now_ms, &savepoint if many else NULL)
     store.head.too_large = 0
     c.now_ms = store.head.now_ms
-    if c.command.flags & FLAG_GROWS and store.space.in_use > store.max_bytes:
+    if c.command.flags & FLAG_GROWS and store_is_full(store):
         c.full = True
     else:
         c.command.run(c)

@@ -1,16 +1,14 @@
-"""Emits the keyspace events of Redis commands, and implements the command that changes their setting."""
+"""Emits the keyspace events of Redis commands."""
 
 from libc.stdint cimport uint32_t
 from libc.string cimport strcmp
 
 from tenure._redis.call cimport (
-    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SERVER, GROUP_SET,
-    GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed, reply_error, reply_ok,
+    GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed,
 )
-from tenure._redis.table cimport declare
 from tenure._store.keyspace_events cimport (
-    NOTIFY_GENERIC, NOTIFY_HASH, NOTIFY_LIST, NOTIFY_SET, NOTIFY_SORTED_SET, NOTIFY_STREAM, NOTIFY_STRING, event_flags_read,
-    event_flags_set, put_change_events, put_event,
+    NOTIFY_GENERIC, NOTIFY_HASH, NOTIFY_LIST, NOTIFY_SET, NOTIFY_SORTED_SET, NOTIFY_STREAM, NOTIFY_STRING, put_change_events,
+    put_event,
 )
 from tenure._store.node cimport Key
 
@@ -65,16 +63,3 @@ cdef void announce_command(Call* c) noexcept nogil:
 cdef void announce(Call* c, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
     c.store.head.changed.clear()
     changed(c, put_event(&c.store.head, event_class, event, database, key))
-
-
-cdef void set_event_flags(Call* c) noexcept nogil:
-    cdef uint32_t event_flags
-    if not event_flags_read(c.arguments[1], &event_flags):
-        reply_error(c, b"ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class "
-                    b"character. Use 'Ag$lshzxeKEtmdn'.")
-    elif changed(c, event_flags_set(&c.store.head, c.arguments[1])):
-        reply_ok(c)
-
-
-declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
-        b"What CONFIG SET notify-keyspace-events does.")

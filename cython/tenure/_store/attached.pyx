@@ -118,6 +118,7 @@ cdef class Reader(View):
         self.words = <const Words*>space_at(self.base, self.page.words_place)
         self.journal = <Journal*>space_at(self.base, self.page.journal_place)
         self.slots = &self.page.slots
+        self.reads = &self.page.reads
 
     def __dealloc__(self):
         if not is_ours(self):   # a child did not inherit the mappings, and may have others at their addresses

@@ -27,7 +27,8 @@ cdef enum Effect:
     # From here on builds differ: each of these is written only once every member knows it (`Head.kinds`).
     EFFECT_MORE = 14            # element's key, value: into the collection of the ELEMENT or MORE right before it
     EFFECT_DATE = 15            # offset of the date, as `offset_number` has it
-    EFFECT_KINDS = 16
+    EFFECT_FIELD_END = 16       # database, key, instant, field of a hash
+    EFFECT_KINDS = 17
 
 cdef struct Change:
     # One effect as it was read.

@@ -2,7 +2,7 @@
 
 from tenure._store.codec cimport take_bytes, take_number
 from tenure._store.elements cimport TYPE_STREAM, TYPE_STRING, front_bytes
-from tenure._store.node cimport DATABASES
+from tenure._store.node cimport DATABASES, OWN_DATABASE
 
 cdef Key NOTHING
 NOTHING.bytes = b""
@@ -68,6 +68,10 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
         c.other = take_database(r, TYPE_STREAM + 1)
         r.bad = r.bad or c.other <= TYPE_STRING
         take_element(r, c)
+    elif c.kind == EFFECT_FIELD_END:
+        c.number = take_number(r)
+        c.second = take_bytes(r)
+        r.bad = r.bad or c.number >> 63 != 0 or c.database == OWN_DATABASE
     elif c.kind == EFFECT_LOSE:
         c.second = take_bytes(r)
     elif c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:

@@ -8,6 +8,9 @@ space within the same address range, and the writer adopts it in a few steps.
                                                             a collection: count, then for each element its key and its
                                                             value
              0, digest of the state u64
+
+The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). A state without them has
+the dump that all releases read.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t

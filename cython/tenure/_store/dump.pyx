@@ -14,9 +14,11 @@ from tenure._store.effects cimport (
     drop_element, end_of, head_release, key_find, offset_number, offset_of, put_element, put_string, set_end, state_digest,
 )
 from tenure._store.elements cimport (
-    TYPE_STREAM, TYPE_STRING, Element, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
+    TYPE_HASH, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, element_find, elements_count, front_bytes, value_bytes,
+    walk_element, walk_first, walk_next,
 )
-from tenure._store.node cimport BY_KEY, DATABASES, Key, Root, item_key
+from tenure._store.field_ends cimport end_of_member, first_field_end
+from tenure._store.node cimport BY_KEY, DATABASES, FRONT_BYTES, KEYSPACES, Key, Root, item_key
 from tenure._store.space cimport space_new_sibling, space_free, space_merge
 from tenure._store.tree cimport cursor_first, cursor_item, cursor_next
 from tenure._store.versions cimport (
@@ -137,7 +139,7 @@ cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil:
             cursor_next(&d.cursor)
             continue
         d.database += 1
-        if d.database < DATABASES:
+        if d.database < KEYSPACES:
             cursor_first(&d.cursor, d.versions.base, d.hold.root.databases[d.database].keys)
             continue
         return DUMP_END if put_end(d, out) else DUMP_NO_MEMORY
@@ -209,11 +211,27 @@ cdef int take_end(Load* load, Reader* r) noexcept nogil:
     return DUMP_MORE
 
 
+cdef bint is_field_end(const Load* load, Element member) noexcept nogil:
+    """Whether a member of a keyspace of field TTLs names a field of its hash, and an instant."""
+    cdef const char* base = load.head.versions.base
+    cdef const Item* item = key_find(base, &load.head.versions.head, load.database - DATABASES, key_of(load))
+    cdef Element field
+    return item != NULL and item.type == TYPE_HASH and end_of_member(&member) > 0 and element_find(
+        base, item, Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES), &field)
+
+
+cdef bint ends_with_first_field(const Load* load) noexcept nogil:
+    cdef const char* base = load.head.versions.base
+    cdef Key field
+    return load.end_ms == first_field_end(base, key_find(base, &load.head.versions.head, load.database, key_of(load)), &field)
+
+
 cdef int take_element(Load* load, Reader* r) noexcept nogil:
     cdef Key element = take_bytes(r), value = take_bytes(r)
     if r.bad:
         return DUMP_MORE
-    load.bad = element.size < front_bytes(load.type)
+    load.bad = element.size < front_bytes(load.type) or (
+        load.database >= DATABASES and not is_field_end(load, Element(element, value)))
     load.elements -= 1
     if load.bad or put_element(&load.head, load.database, key_of(load), load.type, element, value):
         return DUMP_MORE
@@ -238,8 +256,9 @@ cdef int take_key(Load* load, Reader* r) noexcept nogil:
         load.elements = 0
         return DUMP_MORE
     load.bad = (
-        database > DATABASES or type < TYPE_STRING or type > TYPE_STREAM or birth == 0 or birth > load.version or end >> 63 != 0
-        or (TYPE_STRING < type < TYPE_STREAM and load.elements == 0))
+        database > KEYSPACES or type < TYPE_STRING or type > TYPE_STREAM or birth == 0 or birth > load.version or end >> 63 != 0
+        or (TYPE_STRING < type < TYPE_STREAM and load.elements == 0)
+        or (type != TYPE_SORTED_SET if database > DATABASES else load.database >= DATABASES))      # TTLs of fields come last
     if load.bad:
         return DUMP_MORE
     load.database = <uint32_t>database - 1
@@ -292,6 +311,7 @@ cdef int take_one(Load* load, Reader* r) noexcept nogil:
     code = take_element(load, r)
     if code != DUMP_MORE or r.bad or load.bad or load.elements:
         return code
+    load.bad = load.database >= DATABASES and not ends_with_first_field(load)
     if load.end_ms and not set_end(&load.head, load.database, key_of(load), load.end_ms):
         return DUMP_NO_MEMORY
     set_birth(load, key_of(load))
@@ -337,7 +357,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
     if load.version < v.committed or not versions_ready(v, 0, 1):
         return False
     if load.version > v.committed:         # otherwise it is the same state, after a later entry that changed nothing
-        for i in range(<uint32_t>DATABASES):
+        for i in range(<uint32_t>KEYSPACES):
             retire_tree(v, v.head.databases[i].ends)
             retire_tree(v, v.head.databases[i].keys)
             v.head.databases[i] = loaded.databases[i]

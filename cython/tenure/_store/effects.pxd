@@ -16,6 +16,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._core.vec cimport Vec
 from tenure._store.blocked_requests cimport BlockedRequests
 from tenure._store.node cimport Database, Item, Key, Root
+from tenure._store.uses cimport Uses
 from tenure._store.versions cimport Versions
 
 cdef enum:
@@ -37,6 +38,7 @@ cdef struct Head:
     int64_t now_ms              # ... at this instant of the group's time
     Vec[char] packed            # scratch
     BlockedRequests blocked     # told of every key that is changed while evaluating
+    Uses* uses                  # told of every key that is written or removed; null: no database is tracked
     uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
     Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
     # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
@@ -72,6 +74,9 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
 cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
 # Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
 cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
+# Sets when an existing field of a hash expires; NEVER removes its TTL. The TTL ends with the field, and follows a hash that is
+# moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
+cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil
 cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint flush_database(Head* h, uint32_t database) noexcept nogil

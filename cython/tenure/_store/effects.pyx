@@ -6,24 +6,27 @@ from libc.string cimport memcpy, memset
 from tenure._core.blob cimport BLOB_HEADER_BYTES
 from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
 from tenure._store.changes cimport (
-    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FLUSH,
-    EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, Change,
-    take_change,
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END,
+    EFFECT_FLUSH, EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME,
+    Change, take_change,
 )
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes
 from tenure._store.elements cimport (
-    TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count, elements_digest, front_bytes, is_packed,
-    value_bytes, walk_element, walk_first, walk_next,
+    TYPE_HASH, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count, elements_digest,
+    front_bytes, is_packed, value_bytes, walk_element, walk_first, walk_next,
 )
+from tenure._store.field_ends cimport field_end, field_ends_find, first_field_end
 from tenure._store.node cimport (
-    BY_ALL, BY_FRONT, BY_KEY, DATABASES, FORM_BLOB, FORM_PLAIN, FORM_TREES, FRONT_BYTES, OWN_DATABASE, Blob, Trees,
-    item_content, item_key, item_value,
+    BY_ALL, BY_FRONT, BY_KEY, DATABASES, FORM_BLOB, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, OWN_DATABASE, Blob, Trees,
+    field_ends_of, item_bytes, item_content, item_key, item_value,
 )
 from tenure._store.packed cimport (
     PACKED_BYTES, PACKED_HEAD, PACKED_MOST, Place, packed_change, packed_count, packed_digest, packed_find,
 )
-from tenure._store.space cimport space_place, space_take, swapped64
+from tenure._store.read_log cimport use_hash
+from tenure._store.space cimport block_room, space_place, space_take, swapped64
 from tenure._store.tree cimport keys_equal, tree_find, tree_put, tree_remove
+from tenure._store.uses cimport uses_forget, uses_prefetch, uses_written
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
 
 
@@ -33,6 +36,8 @@ cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
 
 cdef enum:
     PLAIN_BYTES = 1024          # longer values are blobs
+    FIELD_ENDS_STEPS = 2        # any effect that replaces or removes a hash also removes the TTLs of its fields
+    WITH_FIELD_ENDS = 64        # steps of an effect that changes those TTLs by further effects, which then find their room
 
 cdef Key NOTHING
 NOTHING.bytes = b""
@@ -76,7 +81,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
 
 cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
     """Reserve room in the store and in the entry, so that the effect cannot fail afterwards."""
-    if not versions_ready(h.versions, bytes + 4096, steps) or not room_for(h, bytes):
+    if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not room_for(h, bytes):
         return False
     if not h.begun:
         begin_atomic_write(h)
@@ -142,6 +147,37 @@ cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
     return digest_bytes(item_content(item), item.key_size, value + item.type)
 
 
+cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
+    """A number that a change of a tree changes by as much as the memory of that tree's nodes."""
+    return v.space.in_use - v.buried_bytes
+
+
+cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
+    """The memory of an item with all that is in it."""
+    cdef uint64_t bytes = block_room(item_bytes(item))
+    if item.form == FORM_BLOB:
+        return bytes + block_room(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
+    return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes
+
+
+cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
+    return h.uses != NULL and <uint64_t>h.uses.databases >> database & 1
+
+
+cdef inline uint32_t tracked_hash(const Head* h, uint32_t database, Key key, bint may_be_new) noexcept nogil:
+    """0 if the key is not tracked. Its slot is fetched while the tree is changed."""
+    cdef uint32_t hash = 0
+    if is_tracked(h, database):
+        hash = use_hash(database, key)
+        uses_prefetch(h.uses, hash, may_be_new)
+    return hash
+
+
+cdef inline bint has_field_ends(const Head* h, uint32_t database, const Item* item) noexcept nogil:
+    return item.type == TYPE_HASH and database < OWN_DATABASE and field_ends_find(
+        h.versions.base, &h.versions.head, database, item_key(item, BY_KEY)) != NULL
+
+
 cdef Blob* blob_new(Versions* v, uint64_t size) noexcept nogil:
     cdef Blob* blob = <Blob*>space_take(v.space, sizeof(Blob) + size)
     blob.references = 1
@@ -184,6 +220,8 @@ cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept
     """Insert an item into its database and the expiry tree. `inside`: also retire the old item's elements."""
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
+    cdef uint64_t before = tree_bytes(v)
+    cdef uint32_t hash = tracked_hash(h, database, item_key(item, BY_KEY), True)
     cdef Item* old = tree_put(v, &d.keys, BY_KEY, item)
     cdef int64_t end = end_in_item(item), old_end = 0
     d.digest += digest_of_key(v.base, item)
@@ -194,18 +232,34 @@ cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept
             tree_remove(v, &d.ends, item_key(old, BY_FRONT))
     if end:
         tree_put(v, &d.ends, BY_FRONT, item)
+    d.bytes += tree_bytes(v) - before + weight(v.base, item)
+    if hash:
+        uses_written(h.uses, hash, old == NULL)
     if old != NULL:
-        retire_item(v, old, inside)
+        release_item(h, database, old, inside)
+
+
+cdef inline void release_item(Head* h, uint32_t database, Item* old, bint inside) noexcept nogil:
+    """Retire an item that has left its database."""
+    h.versions.head.databases[database].bytes -= weight(h.versions.base, old)
+    if inside and has_field_ends(h, database, old):
+        remove_item(h, field_ends_of(database), item_key(old, BY_KEY), True)
+    retire_item(h.versions, old, inside)
 
 
 cdef void remove_item(Head* h, uint32_t database, Key key, bint inside) noexcept nogil:
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
+    cdef uint64_t before = tree_bytes(v)
+    cdef uint32_t hash = tracked_hash(h, database, key, False)
     cdef Item* old = tree_remove(v, &d.keys, key)
     d.digest -= digest_of_key(v.base, old)
     if end_in_item(old):
         tree_remove(v, &d.ends, item_key(old, BY_FRONT))
-    retire_item(v, old, inside)
+    d.bytes += tree_bytes(v) - before
+    if hash:
+        uses_forget(h.uses, hash)
+    release_item(h, database, old, inside)
 
 
 cdef Item* moved_item(Versions* v, const Item* item, int64_t end_ms, Key key) noexcept nogil:
@@ -327,9 +381,13 @@ cdef void put_collection(
     cdef uint64_t front = 0
     if old != NULL and is_fresh(v, old.birth) and old.form == form and old.value_size == size:
         d.digest -= digest_of_key(v.base, old)
+        d.bytes -= weight(v.base, old)
         memcpy(item_value(mine), value, size)       # no other version has this item
         mine.birth = v.head.version
         d.digest += digest_of_key(v.base, mine)
+        d.bytes += weight(v.base, mine)
+        if is_tracked(h, database):
+            uses_written(h.uses, use_hash(database, key), False)
         return
     if old != NULL:
         memcpy(&front, item_content(old), FRONT_BYTES)
@@ -343,6 +401,7 @@ cdef void tree_put_element(Head* h, Trees* trees, uint32_t type, Key element, Ke
     cdef Item* old
     cdef Key bare = without_front(element, type)
     item = valued_new(v, element.bytes if fronted else NULL, bare, 0, value)
+    cdef uint64_t before = tree_bytes(v)
     old = tree_put(v, &trees.root, BY_KEY if fronted else BY_ALL, item)
     trees.digest += digest_of_pair(element, value)
     if old != NULL:
@@ -351,7 +410,9 @@ cdef void tree_put_element(Head* h, Trees* trees, uint32_t type, Key element, Ke
             tree_remove(v, &trees.by_front, item_key(old, BY_FRONT))
     if fronted:
         tree_put(v, &trees.by_front, BY_FRONT, item)
+    trees.bytes += tree_bytes(v) - before + weight(v.base, item)
     if old != NULL:
+        trees.bytes -= weight(v.base, old)
         retire_item(v, old, False)
 
 
@@ -444,10 +505,11 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     cdef Element old
     cdef Place place
     cdef Item* gone
-    cdef uint64_t digest
+    cdef uint64_t digest, before
     if item == NULL or item.type <= TYPE_STRING or not element_find(v.base, item, element, &old):
         return True
-    if not ready(h, <uint64_t>key.size * 2, 6) or not h.packed.reserve(PACKED_BYTES * 4):
+    cdef bint has_ends = has_field_ends(h, database, item)
+    if not ready(h, <uint64_t>key.size * 2, WITH_FIELD_ENDS if has_ends else 6) or not h.packed.reserve(PACKED_BYTES * 4):
         return False
     write_key(h, EFFECT_LOSE, database, key)
     if h.written != NULL:
@@ -455,6 +517,8 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     if elements_count(v.base, item) == 1 and item.type != TYPE_STREAM:
         remove_item(h, database, key, True)
         return True
+    if has_ends and not keep_field_end(h, database, key, element, NEVER):
+        return False
     digest = digest_of_pair(old.key, old.value)
     if is_packed(item):
         packed_find(item_value(item), element, front_bytes(item.type), &place)
@@ -465,12 +529,78 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
         return True
     trees = trees_in(item)
     trees.digest -= digest
+    before = tree_bytes(v)
     gone = tree_remove(v, &trees.root, element)
     if trees.by_front:
         tree_remove(v, &trees.by_front, item_key(gone, BY_FRONT))
+    trees.bytes += tree_bytes(v) - before - weight(v.base, gone)
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     retire_item(v, gone, False)
     return True
+
+
+# ----------------------------------------------------------------------------------------------------- TTLs of fields
+# Changes of their keyspaces follow from other effects on every member, so they are not recorded.
+
+cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
+    """Change a field's member in the sorted set of its hash, and that set's expiry."""
+    cdef Vec[char]* written = h.written
+    cdef uint64_t front = swapped64(<uint64_t>end_ms)
+    cdef const Item* ends
+    cdef Vec[char] member
+    cdef Key first
+    cdef bint room
+    h.written = NULL
+    if end_ms == NEVER:
+        room = drop_element(h, field_ends_of(database), key, field)
+    else:
+        memset(&member, 0, sizeof(member))
+        room = member.reserve(FRONT_BYTES + <size_t>field.size)
+        if room:
+            memcpy(member.data, &front, FRONT_BYTES)
+            memcpy(member.data + FRONT_BYTES, field.bytes, field.size)
+            room = put_element(
+                h, field_ends_of(database), key, TYPE_SORTED_SET, Key(member.data, FRONT_BYTES + field.size), NOTHING)
+        member.release()
+    ends = field_ends_find(h.versions.base, &h.versions.head, database, key)
+    room = room and (ends == NULL or set_end(h, field_ends_of(database), key, first_field_end(h.versions.base, ends, &first)))
+    h.written = written
+    return room
+
+
+cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
+    cdef Versions* v = h.versions
+    cdef Item* item = find(h, database, key)
+    cdef Element element
+    if item == NULL or item.type != TYPE_HASH or not element_find(v.base, item, field, &element) or end_ms == field_end(
+            v.base, field_ends_find(v.base, &v.head, database, key), field):
+        return True
+    if not may_have(h, database, 0, 0) or not ready(h, 2 * (<uint64_t>key.size + field.size), 3):
+        return False
+    write_key(h, EFFECT_FIELD_END, database, key)
+    if h.written != NULL:
+        put_number(h.written, <uint64_t>end_ms)
+        put_bytes(h.written, field)
+    if item.birth != v.head.version:        # WATCH must notice it
+        put_item(h, database, moved_item(v, item, end_in_item(item), key), False)
+    return keep_field_end(h, database, key, field, end_ms)
+
+
+cdef bint carry_field_ends(Head* h, uint32_t database, Key key, uint32_t to_database, Key to, bint copies) noexcept nogil:
+    """After a key was moved or copied."""
+    cdef Vec[char]* written = h.written
+    cdef bint room
+    if database >= OWN_DATABASE or field_ends_find(h.versions.base, &h.versions.head, database, key) == NULL:
+        return True
+    h.written = NULL
+    if to_database == OWN_DATABASE:         # its fields have no TTLs
+        room = copies or drop_key(h, field_ends_of(database), key)
+    elif copies:
+        room = copy_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+    else:
+        room = move_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+    h.written = written
+    return room
 
 
 # ------------------------------------------------------------------------------------------------- keys and databases
@@ -480,14 +610,14 @@ cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     cdef Item* moved
     if item == NULL or (database == to_database and key.size == to.size and find(h, to_database, to) == item):
         return True
-    if not ready(h, <uint64_t>to.size * 2 + key.size, 6):
+    if not ready(h, <uint64_t>to.size * 2 + key.size, WITH_FIELD_ENDS if has_field_ends(h, database, item) else 6):
         return False
     write_key(h, EFFECT_MOVE, database, key)
     write_target(h, EFFECT_MOVE, to_database, to)
     moved = moved_item(h.versions, item, end_in_item(item), to)
     remove_item(h, database, key, False)
     put_item(h, to_database, moved, True)
-    return True
+    return carry_field_ends(h, database, key, to_database, to, False)
 
 
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil:
@@ -508,7 +638,7 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     write_target(h, EFFECT_COPY, to_database, to)
     if item.form != FORM_TREES:
         put_item(h, to_database, moved_item(v, item, end_in_item(item), to), True)
-        return True
+        return carry_field_ends(h, database, key, to_database, to, True)
     # trees belong to one key: the elements are copied
     memset(&trees, 0, sizeof(trees))
     walk_first(&w, v.base, item)
@@ -519,11 +649,17 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
         walk_next(&w)
     memcpy(&front, item_content(item), FRONT_BYTES)
     put_item(h, to_database, item_new(v, <char*>&front, to, item.type, FORM_TREES, <char*>&trees, sizeof(trees)), True)
-    return room
+    return room and carry_field_ends(h, database, key, to_database, to, True)
+
+
+cdef void empty_keyspace(Versions* v, uint32_t keyspace) noexcept nogil:
+    cdef Database* d = &v.head.databases[keyspace]
+    retire_tree(v, d.ends)
+    retire_tree(v, d.keys)
+    memset(d, 0, sizeof(Database))
 
 
 cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
-    cdef Database* d
     cdef uint32_t i
     if not ready(h, 0, 1):
         return False
@@ -532,17 +668,16 @@ cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
         put_number(h.written, database)
     for i in range(<uint32_t>DATABASES):
         if i == database or (database == ALL_DATABASES and i != OWN_DATABASE):
-            d = &h.versions.head.databases[i]
-            retire_tree(h.versions, d.ends)
-            retire_tree(h.versions, d.keys)
-            memset(d, 0, sizeof(Database))
+            empty_keyspace(h.versions, i)
+            if i != OWN_DATABASE:
+                empty_keyspace(h.versions, field_ends_of(i))
             if h.blocked.even_gone:
                 blocked_touch_database(&h.blocked, i)
     return True
 
 
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
-    cdef Database kept
+    cdef Database* all = h.versions.head.databases
     if not ready(h, 0, 0):
         return False
     if h.written != NULL:
@@ -551,9 +686,11 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
         put_number(h.written, other)
         blocked_touch_database(&h.blocked, one)
         blocked_touch_database(&h.blocked, other)
-    kept = h.versions.head.databases[one]
-    h.versions.head.databases[one] = h.versions.head.databases[other]
-    h.versions.head.databases[other] = kept
+    all[one], all[other] = all[other], all[one]
+    if max(one, other) < OWN_DATABASE:
+        all[field_ends_of(one)], all[field_ends_of(other)] = all[field_ends_of(other)], all[field_ends_of(one)]
+    elif one != other:          # the group's own database has no TTLs of fields
+        empty_keyspace(h.versions, field_ends_of(min(one, other)))
     return True
 
 
@@ -611,6 +748,8 @@ cdef bint make_change(Head* h, const Change* c) noexcept nogil:
         return put_element(h, c.database, c.key, c.other, c.second, c.value)
     if c.kind == EFFECT_LOSE:
         return drop_element(h, c.database, c.key, c.second)
+    if c.kind == EFFECT_FIELD_END:
+        return set_field_end(h, c.database, c.key, c.second, <int64_t>c.number)
     if c.kind == EFFECT_MOVE:
         return move_key(h, c.database, c.key, c.other, c.second)
     if c.kind == EFFECT_COPY:
@@ -681,6 +820,9 @@ cdef uint64_t state_digest(const Root* root) noexcept nogil:
     cdef uint32_t i
     for i in range(<uint32_t>DATABASES):
         digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest)
+    for i in range(<uint32_t>DATABASES, <uint32_t>KEYSPACES):
+        if root.databases[i].keys:      # empty ones are left out, for the same reason as below
+            digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest + i)
     if root.offset_ms:      # a zero offset is left out, so that members of older builds get the same digest
         digest = digest_bytes(<const char*>&root.offset_ms, 8, digest)
     return digest_bytes(<const char*>&root.time_ms, 8, digest)

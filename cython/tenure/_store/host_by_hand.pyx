@@ -1,7 +1,7 @@
 """A machine driven by calls instead of a host: requests are evaluated and committed at once, without members or threads."""
 
 cimport cython
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_release
 
@@ -59,6 +59,23 @@ cdef class HostByHand:
         builds.trial_ms = trial_ms
         self.machine.evaluation.agree(self.machine.self, &builds, now_ms)
         self.commit()
+
+    def limit(self, uint64_t max_bytes, uint32_t policy=0, uint32_t databases=0) -> None:
+        """The memory settings, as `Config.options` has them."""
+        self.machine.evaluation.limit(self.machine.self, max_bytes, UINT64_MAX)
+        self.machine.evaluation.allow_eviction(self.machine.self, policy, databases)
+
+    def own_reads(self) -> list:
+        """What a host does at each tick. Returns the records that it would send to the other members."""
+        cdef const uint64_t* records = NULL
+        cdef size_t count = self.machine.evaluation.own_reads(self.machine.self, &records)
+        return [records[i] for i in range(count)]
+
+    def others_reads(self, list records not None) -> None:
+        """Another member has sent these records."""
+        cdef uint64_t record
+        for record in records:
+            self.machine.evaluation.others_reads(self.machine.self, &record, 1)
 
     def collect(self, int64_t now_ms) -> None:
         """Remove all that has expired or is no longer needed at this instant of the group's time, and commit."""

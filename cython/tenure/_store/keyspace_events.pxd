@@ -20,7 +20,7 @@ cdef enum EventFlag:
     NOTIFY_HASH = 1 << 6
     NOTIFY_SORTED_SET = 1 << 7
     NOTIFY_EXPIRED = 1 << 8
-    NOTIFY_EVICTED = 1 << 9     # never happens
+    NOTIFY_EVICTED = 1 << 9
     NOTIFY_STREAM = 1 << 10
     NOTIFY_MODULE = 1 << 11     # never happens
     NOTIFY_MISS = 1 << 12

@@ -28,12 +28,14 @@ from tenure._store.dump cimport (
 )
 from tenure._store.effects cimport effects_check, end_of, key_find
 from tenure._store.elements cimport TYPE_STRING
+from tenure._store.eviction cimport evict, evictable_bytes, has_to_evict, take_reads
 from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport (
     Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
 )
 from tenure._store.level cimport level_follow, level_load, level_record
-from tenure._store.node cimport BY_KEY, DATABASES, OWN_DATABASE, Item, Key, Root, item_key
+from tenure._store.memory_settings cimport SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, drop_outdated_changes
+from tenure._store.node cimport BY_KEY, DATABASES, KEYSPACES, OWN_DATABASE, Item, Key, Root, field_ends_of, item_key
 from tenure._store.old_answers cimport sweep_answers
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
@@ -41,17 +43,23 @@ from tenure._store.reading cimport (
 from tenure._store.received cimport received_entry, received_publish
 from tenure._store.store cimport (
     APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
-    store_entry_bytes, store_expire, store_follow, store_follow_date, store_lead, store_listen, store_listen_no_more,
-    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock,
+    store_entry_bytes, store_expire, store_expire_fields, store_follow, store_follow_date, store_follow_settings, store_lead,
+    store_listen, store_listen_no_more, store_logged, store_new, store_refused, store_release, store_replaced, store_retain,
+    store_set_clock, store_time_ms,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
+from tenure._store.uses cimport uses_read
 from tenure._store.versions cimport Shared, versions_pin, versions_tidy, versions_unpin
 
 from tenure._store.held_state import Snapshot
 from tenure.errors import InvalidArgument
 
+cdef extern from * nogil:
+    const int RELAXED "__ATOMIC_RELAXED"
+    void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
+
 cdef enum:
-    COLLECTED_KEYS = 200        # expired keys removed per atomic write
+    COLLECTED_KEYS = 200        # expired keys, or fields, removed per atomic write
     TIDIED = 2000               # nodes and items freed at a time
 
 cdef Language languages[LANGUAGES]
@@ -170,7 +178,7 @@ cdef void machine_load_close(void* load) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------- evaluating
 
 cdef void machine_limit(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil:
-    (<Store*>self).max_bytes = max_bytes
+    (<Store*>self).max_bytes = (<Store*>self).started.values[<int>SETTING_LIMIT] = max_bytes
     (<Store*>self).head.most_value = min(max_value_bytes, <uint64_t>MAX_VALUE)
 
 
@@ -244,11 +252,22 @@ cdef int resume_in(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
 
 cdef int machine_evaluate(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
-    return evaluate_in(<Store*>self, ticket, request, size, now_ms, answer)
+    cdef Store* s = <Store*>self
+    cdef int code
+    if s.eviction.databases and not s.makes_room:
+        evict(s, now_ms)
+    code = evaluate_in(s, ticket, request, size, now_ms, answer)
+    if s.eviction.databases and code == EVALUATION_DONE:
+        evict(s, now_ms)
+    return code
 
 
 cdef int machine_resume(void* self, Vec[char]* answer, bint give_up) noexcept nogil:
-    return resume_in(<Store*>self, answer, give_up)
+    cdef Store* s = <Store*>self
+    cdef int code = resume_in(s, answer, give_up)
+    if s.eviction.databases and code == EVALUATION_DONE and not give_up:
+        evict(s, s.head.now_ms)
+    return code
 
 
 cdef bint while_paused_in(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
@@ -319,6 +338,38 @@ cdef void machine_refused(void* self) noexcept nogil:
     store_refused(<Store*>self)
 
 
+# ----------------------------------------------------------------------------------------------------------- eviction
+
+cdef void machine_allow_eviction(void* self, uint32_t policy, uint32_t databases) noexcept nogil:
+    cdef Store* s = <Store*>self
+    s.started.values[<int>SETTING_POLICY] = policy
+    s.started.values[<int>SETTING_DATABASES] = databases
+    s.started.is_hosted = True
+    store_follow_settings(s)
+
+
+cdef bint machine_records_reads(const void* self) noexcept nogil:
+    return (<const Store*>self).eviction.databases != 0
+
+
+cdef size_t machine_own_reads(void* self, const uint64_t** records) noexcept nogil:
+    cdef Store* s = <Store*>self
+    cdef size_t count
+    store_follow_settings(s)        # a follower learns of their changes here
+    store_word(&s.evictable_bytes, evictable_bytes(s) if s.eviction.databases else 0, RELAXED)      # relaxed: a statistic
+    if s.eviction.databases:
+        take_reads(s, store_time_ms(s))
+    records[0], count = s.unshared_reads.data, s.unshared_reads.size
+    s.unshared_reads.size = 0
+    return count
+
+
+cdef void machine_others_reads(void* self, const uint64_t* records, size_t count) noexcept nogil:
+    cdef Store* s = <Store*>self
+    if s.eviction.databases:
+        uses_read(&s.uses, records, count)
+
+
 # --------------------------------------------------------------------------------------------------------- expiry
 
 cdef inline Item* next_to_end(const Store* s, uint32_t database) noexcept nogil:
@@ -346,19 +397,41 @@ cdef bint drop_ended(Store* s, bint* room) noexcept nogil:
     return False
 
 
+cdef bint drop_ended_fields(Store* s, bint* room) noexcept nogil:
+    """As `drop_ended`, for the fields of hashes."""
+    cdef const Item* ends
+    cdef uint32_t database, limit = COLLECTED_KEYS
+    for database in range(<uint32_t>OWN_DATABASE):
+        while True:
+            ends = next_to_end(s, field_ends_of(database))
+            if ends == NULL or end_of(ends) > s.head.now_ms:
+                break
+            if limit == 0:
+                return True
+            room[0] = store_expire_fields(s, database, item_key(ends, BY_KEY), &limit)
+            if not room[0]:
+                return True
+    return False
+
+
 cdef bint machine_collect(void* self, int64_t now_ms) noexcept nogil:
-    cdef bint room = True
-    store_atomic_write(<Store*>self, now_ms, NULL)
-    if drop_ended(<Store*>self, &room):
+    cdef Store* s = <Store*>self
+    cdef bint room = True, more = evict(s, now_ms)
+    store_atomic_write(s, now_ms, NULL)
+    drop_outdated_changes(&s.head, &s.started)
+    more = drop_ended_fields(s, &room) or more
+    if drop_ended(s, &room) or not room:
         return room             # without room: later
-    return sweep_answers(<Store*>self)
+    return sweep_answers(s) or more
 
 
 cdef int64_t machine_due_ms(const void* self) noexcept nogil:
     cdef int64_t due_ms = INT64_MAX
     cdef const Item* item
     cdef uint32_t database
-    for database in range(<uint32_t>DATABASES):
+    if has_to_evict(<const Store*>self):
+        return 0
+    for database in range(<uint32_t>KEYSPACES):
         item = next_to_end(<const Store*>self, database)
         if item != NULL:
             due_ms = min(due_ms, end_of(item))
@@ -375,6 +448,10 @@ evaluation.agree = machine_agree
 evaluation.apply_together = machine_apply_together
 evaluation.understands = machine_understands
 evaluation.limit = machine_limit
+evaluation.allow_eviction = machine_allow_eviction
+evaluation.records_reads = machine_records_reads
+evaluation.own_reads = machine_own_reads
+evaluation.others_reads = machine_others_reads
 evaluation.clock = machine_clock
 evaluation.fresh = machine_fresh
 evaluation.examine = machine_examine

@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.lease cimport LeaseWord
+from tenure._store.read_log cimport ReadLog
 from tenure._store.versions cimport Slots
 
 
@@ -28,6 +29,7 @@ cdef extern from "tenure/_store/mapping.hpp" namespace "tenure" nogil:
         atomic[uint32_t] cells_used
         atomic[uint64_t] cells_changes
         Slots slots
+        ReadLog reads
         atomic[uint64_t]* cells
 
     uint64_t lease_load(const LeaseWord* lease) noexcept

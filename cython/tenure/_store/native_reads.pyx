@@ -16,6 +16,7 @@ from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
 from tenure._store.node cimport Item, Key, Root
+from tenure._store.read_log cimport note_read
 from tenure._store.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
 from tenure._store.received cimport covers_key
 from tenure._store.space cimport space_at
@@ -77,6 +78,8 @@ cdef int64_t get(
     if not slot_is_intact(pin):
         size = TENURE_ASK
     pin.version.store(NO_VERSION, memory_order_release)         # release: the reads happen before the slot is freed
+    if size >= 0:
+        note_read((<View>target.view).reads, 0, name)
     return size
 
 

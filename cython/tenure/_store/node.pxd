@@ -27,6 +27,7 @@ cdef enum:
     SKIP_MOST = 1024            # the longest common prefix that a node stores
     DATABASES = 17              # 16 that clients choose from, and one of the group's own
     OWN_DATABASE = 16
+    KEYSPACES = 33              # the databases, and one more for each that clients choose from (field_ends.pxd)
 
 cdef enum Shape:
     # Bits: SHORT = keys begin after an item's first 8 bytes; BORROWS = the items belong to another tree.
@@ -63,6 +64,7 @@ cdef struct Trees:
     uint32_t root
     uint32_t by_front           # the same items in another order; 0 = there is none
     uint64_t digest             # sum over the elements
+    uint64_t bytes              # the memory of their nodes and items
 
 cdef struct Node:
     uint64_t birth
@@ -76,6 +78,7 @@ cdef struct Database:
     uint32_t keys               # tree BY_KEY; 0 = empty
     uint32_t ends               # tree BY_FRONT of the keys with a TTL
     uint64_t digest             # sum over the keys
+    uint64_t bytes              # the memory of its nodes and items, with all that is in them
 
 cdef struct Root:
     # A whole state.
@@ -83,11 +86,16 @@ cdef struct Root:
     uint64_t index              # the log entry that produced it
     uint64_t time_ms            # a lower bound on the group's time from now on
     int64_t offset_ms           # the date, which is Unix time as the group sees it, minus the group's time
-    Database databases[DATABASES]
+    Database databases[KEYSPACES]
 
 cdef struct Key:
     const char* bytes
     uint32_t size
+
+
+cdef inline uint32_t field_ends_of(uint32_t database) noexcept nogil:
+    """The keyspace with the TTLs of the hash fields in a client's database."""
+    return DATABASES + database
 
 
 cdef inline Node* node_at(const char* base, uint32_t place) noexcept nogil:

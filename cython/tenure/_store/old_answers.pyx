@@ -46,7 +46,7 @@ cdef void drop_answers(Store* s, Key session) noexcept nogil:
 
 
 cdef bint is_due(const Store* s) noexcept nogil:
-    cdef bint nearly_full = s.space.in_use > s.max_bytes - s.max_bytes // 4
+    cdef bint nearly_full = s.space.in_use - min(s.evictable_bytes, s.space.in_use) > s.max_bytes - s.max_bytes // 4
     return s.head.now_ms - s.sweep.marked_ms >= <int64_t>(IDLE_WHEN_FULL_MS if nearly_full else IDLE_MS)
 
 

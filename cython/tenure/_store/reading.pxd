@@ -11,6 +11,7 @@ from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._store.journal cimport Journal
 from tenure._store.node cimport Item, Key, Root
+from tenure._store.read_log cimport ReadLog
 from tenure._store.store cimport Store
 from tenure._store.versions cimport Hold, Shared, Slots
 
@@ -29,6 +30,7 @@ cdef class View:
     cdef const char* base
     cdef const Shared* shared
     cdef Slots* slots
+    cdef ReadLog* reads
     cdef Journal* journal
     cdef const atomic[uint64_t]* current_generation
     cdef uint64_t generation    # of the process that made the view

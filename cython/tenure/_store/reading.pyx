@@ -22,6 +22,7 @@ from tenure._store.effects cimport end_of, state_digest
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport journal_release
 from tenure._store.node cimport DATABASES
+from tenure._store.read_log cimport note_read
 from tenure._store.received cimport received_time_ms
 from tenure._store.space cimport space_at
 from tenure._store.store cimport date_of, group_time_ms, store_release
@@ -222,6 +223,7 @@ cdef inline object find_value(View view, Pin pin, Query* query, tuple keys):
     cdef ExpiryState expiry = expiry_for(view, pin, item, query)
     if expiry != EXPIRY_PENDING:
         return None if expiry == EXPIRY_PASSED else UNDECIDED
+    note_read(view.reads, query.database, query.key)
     return pinned_string(view, pin, item)
 
 
@@ -242,6 +244,7 @@ cdef object find_unchanged(View view, Pin pin, Query* query, tuple keys):
     cdef const Item* item = find_item(view, pin, query)
     if item == NULL or item.birth > query.version or item.type != TYPE_STRING:
         return None
+    note_read(view.reads, query.database, query.key)
     return pinned_string(view, pin, item)
 
 
@@ -384,6 +387,7 @@ cdef View local_view(Store* store, Journal* journal):
     view.base = store.versions.base
     view.shared = store.versions.shared
     view.slots = &store.versions.shared.slots
+    view.reads = store.reads
     return view
 
 

@@ -28,6 +28,7 @@ cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
 
 cdef enum:
     SLAB_BYTES = 1 << 20
+    EVEN_BYTES = 1024               # up to here sizes grow by 16
     SIZES = 121                     # of blocks that share a slab
 
 cdef struct Slab:
@@ -90,3 +91,8 @@ cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # The memory that a block of `bytes` really takes.
 cdef uint64_t space_room(uint64_t bytes) noexcept nogil
+
+
+cdef inline uint64_t block_room(uint64_t bytes) noexcept nogil:
+    """`space_room` for a block that is not empty, without a call if it is small."""
+    return (bytes + 15) & ~<uint64_t>15 if bytes <= EVEN_BYTES else space_room(bytes)

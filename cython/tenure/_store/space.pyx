@@ -54,7 +54,6 @@ cdef enum:
     POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
     MAX_SLABS = 1 << 16            # 64 GiB: as far as places reach
     FEWEST_SLABS = 1 << 8
-    EVEN_BYTES = 1024               # up to here sizes grow by 16
     EVEN_SIZES = 64
     LARGEST_SHARED = 1 << 17
     SPARE_SLABS = SIZES + 8         # room that space_ready leaves: each size may begin a slab

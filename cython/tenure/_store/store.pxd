@@ -15,8 +15,11 @@ from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Committed
 from tenure._core.vec cimport Vec
 from tenure._store.effects cimport Head
+from tenure._store.memory_settings cimport Eviction, MemorySettings
 from tenure._store.node cimport Item, Key, Root
+from tenure._store.read_log cimport ReadLog
 from tenure._store.space cimport Space
+from tenure._store.uses cimport Uses
 from tenure._store.versions cimport Savepoint, Shared, Versions
 
 cdef struct Listener:
@@ -55,7 +58,13 @@ cdef struct Store:
     Versions* versions
     Head head
     Vec[char] entry             # the effects of this pass's atomic writes, if any, behind room for a blob's header
-    uint64_t max_bytes          # above it whatever would grow is refused before it is evaluated
+    MemorySettings started      # constant once the store is in use
+    uint64_t max_bytes          # the limit in force; see `store_is_full`
+    Eviction eviction           # in force
+    bint makes_room             # when eviction last ran, it met the limit or had keys left
+    uint64_t evictable_bytes    # as of the last tick; a statistic that any thread reads
+    ReadLog* reads              # of this process
+    Vec[uint64_t] unshared_reads    # its records that the other members have not been sent
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
     size_t write_begins_at      # where the current atomic write begins in it
@@ -73,6 +82,8 @@ cdef struct Store:
     uint64_t keys_found
     uint64_t keys_absent
     uint64_t expired_keys
+    uint64_t evicted_keys
+    Uses uses
 
 cdef enum ApplyCode:
     APPLIED = 0
@@ -102,6 +113,9 @@ cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
 cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
     return time_ms + root.offset_ms
 
+# Takes the memory settings in force from the head. False: it has changes that do not hold for this member.
+cdef bint store_follow_settings(Store* store) noexcept nogil
+
 cdef bint store_listen(Store* store, const Listener* listener) noexcept nogil
 cdef void store_listen_no_more(Store* store, const void* self) noexcept nogil
 # Tells the listeners that a snapshot replaced the state, so that any key may have changed.
@@ -121,10 +135,14 @@ cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noex
 cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 # Whether the current atomic write has changed anything.
 cdef bint store_changed(const Store* store) noexcept nogil
-# A live key of the head, or null. An expired key is removed by an effect; `ok` is False if there is no room for that.
+# Whether writes that could make the store larger are refused.
+cdef bint store_is_full(const Store* store) noexcept nogil
+# A live key of the head, or null. Expired keys and fields are removed by effects; `ok` is False if there is no room for that.
 cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noexcept nogil
 # Removes an expired key and emits its event. `key` may point into the item. False: there is no room.
 cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
+# The same for expired fields of a hash, in at most `limit` steps. It lowers that, which must be above 0.
+cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint32_t* limit) noexcept nogil
 # What was changed since the last entry, for the log; null when that is nothing (`failed` False) or without memory.
 # Call it once, and then `store_logged` or `store_refused`.
 cdef Blob* store_entry(Store* store, bint* failed) noexcept nogil

@@ -4,9 +4,9 @@ The head's effects are written into `entry`. An atomic write begins with its fir
 that changes nothing uses no version.
 """
 
-from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memset
+from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
@@ -18,13 +18,18 @@ from tenure._store.changes cimport (
 )
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport (
-    EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_key, effects_apply, end_of, head_release, key_find, move_date,
-    next_message, state_digest,
+    EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
+    move_date, next_message, state_digest,
 )
-from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, event_flags_in, put_event
+from tenure._store.elements cimport TYPE_HASH, Element, Walk, elements_count, walk_element, walk_last
+from tenure._store.field_ends cimport end_of_member, field_ends_find, first_field_end
+from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
+from tenure._store.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
 from tenure._store.node cimport OWN_DATABASE, Root
+from tenure._store.read_log cimport read_log_follow, read_log_free, read_log_new
 from tenure._store.space cimport fetch, space_at, space_free, space_new
 from tenure._store.tree cimport keys_equal
+from tenure._store.uses cimport uses_release, uses_track
 from tenure._store.versions cimport (
     versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal,
 )
@@ -37,7 +42,11 @@ cdef extern from *:
     static inline bool let_go(uint32_t* holders) {
         return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: every use comes before the end
     }
+    static inline void set_limit(uint64_t* word, uint64_t value) {
+        __atomic_store_n(word, value, __ATOMIC_RELAXED);  // relaxed: other threads read it as a statistic
+    }
     """
+    void set_limit(uint64_t* word, uint64_t value) noexcept nogil
     void hold(uint32_t* holders) noexcept nogil
     bint let_go(uint32_t* holders) noexcept nogil
 
@@ -45,6 +54,9 @@ cdef enum:
     LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
     DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
     DATE_PATIENCE_MS = 60000    # ... and for how long, so that a clock that is soon corrected moves nothing
+    # Beyond this many times the limit and these bytes, old states that readers keep make even an evicting store full.
+    KEPT_STATES = 3
+    KEPT_BYTES = 128 << 20
 
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
@@ -52,12 +64,14 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
     if s == NULL:
         return NULL
     s.holders = 1
-    s.max_bytes = limit_bytes if limit_bytes else UINT64_MAX
+    s.max_bytes = s.started.values[<int>SETTING_LIMIT] = limit_bytes if limit_bytes else UINT64_MAX
     s.head.most_value = MAX_VALUE
     s.space = space_new(0, True)
     if s.space != NULL:
         s.versions = s.head.versions = versions_new(s.space)
-    if s.versions == NULL:
+    s.uses.versions = s.versions
+    s.reads = read_log_new()
+    if s.versions == NULL or s.reads == NULL:
         store_release(s)
         return NULL
     store_set_clock(s, clock_wall_ms() * 1000000 - clock_now_ns())      # until a host knows better
@@ -77,7 +91,34 @@ cdef void store_release(Store* s) noexcept nogil:
     head_release(&s.head)
     s.entry.release()
     s.listeners.release()
+    s.unshared_reads.release()
+    uses_release(&s.uses)
+    read_log_free(s.reads)
     free(s)
+
+
+# ------------------------------------------------------------------------------------------------------------- memory
+
+cdef bint store_follow_settings(Store* s) noexcept nogil:
+    cdef MemorySettings current
+    cdef bint is_current = memory_settings_in(s.versions.base, &s.versions.head, &s.started, &current)
+    cdef Eviction eviction = eviction_of(&current)
+    cdef uint64_t limit = current.values[<int>SETTING_LIMIT]
+    if limit != s.max_bytes or eviction.policy != s.eviction.policy or eviction.databases != s.eviction.databases:
+        set_limit(&s.max_bytes, limit)
+        s.eviction = eviction
+        s.makes_room = False
+        uses_track(&s.uses, eviction.databases, eviction.policy == ALL_KEYS_LFU or eviction.policy == VOLATILE_LFU)
+        s.head.uses = &s.uses if eviction.databases else NULL
+        read_log_follow(s.reads, eviction.databases)
+    return is_current
+
+
+cdef bint store_is_full(const Store* s) noexcept nogil:
+    cdef uint64_t in_use = s.space.in_use
+    if in_use <= s.max_bytes:
+        return False
+    return not s.makes_room or in_use > KEPT_STATES * s.max_bytes + KEPT_BYTES
 
 
 # --------------------------------------------------------------------------------------------------------------- time
@@ -232,6 +273,8 @@ cdef void store_lead(Store* s, uint64_t term, uint64_t applied) noexcept nogil:
     s.head.written = &s.entry
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
     s.entry.clear()
+    s.makes_room = False
+    store_follow_settings(s)
 
 
 cdef void store_follow(Store* s) noexcept nogil:
@@ -261,6 +304,7 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     s.head.begun = False
     s.head.changed.clear()
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
+    store_follow_settings(s)
 
 
 cdef bint store_changed(const Store* s) noexcept nogil:
@@ -274,10 +318,72 @@ cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcep
     if item == NULL:
         return NULL
     end_ms = end_of(item)
-    if end_ms == 0 or end_ms > s.head.now_ms:
+    if end_ms != 0 and end_ms <= s.head.now_ms:
+        ok[0] = store_expire(s, database, key)
+        return NULL
+    if item.type != TYPE_HASH or database == OWN_DATABASE or due_field_ends(s, database, key) == NULL:
         return item
-    ok[0] = store_expire(s, database, key)
-    return NULL
+    return without_expired_fields(s, database, key, ok)
+
+
+cdef inline const Item* due_field_ends(const Store* s, uint32_t database, Key key) noexcept nogil:
+    cdef const Item* ends = field_ends_find(s.versions.base, &s.versions.head, database, key)
+    return ends if ends != NULL and end_of(ends) <= s.head.now_ms else NULL
+
+
+cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
+    if not copy.reserve(<size_t>bytes.size + 1):
+        return False
+    memcpy(copy.data, bytes.bytes, bytes.size)
+    bytes.bytes = copy.data
+    return True
+
+
+cdef Item* without_expired_fields(Store* s, uint32_t database, Key key, bint* ok) noexcept nogil:
+    cdef uint32_t limit = UINT32_MAX
+    cdef Item* item = NULL
+    cdef Vec[char] copy
+    memset(&copy, 0, sizeof(copy))
+    ok[0] = copy_into(&copy, &key) and store_expire_fields(s, database, key, &limit)
+    if ok[0]:
+        item = key_find(s.versions.base, &s.versions.head, database, key)
+    copy.release()
+    return item
+
+
+cdef bint has_only_expired_fields(const Store* s, uint32_t database, Key key, const Item* ends) noexcept nogil:
+    cdef const char* base = s.versions.base
+    cdef Element last
+    cdef Walk w
+    walk_last(&w, base, ends)
+    walk_element(&w, &last)
+    return end_of_member(&last) <= s.head.now_ms and elements_count(base, ends) == elements_count(
+        base, key_find(base, &s.versions.head, database, key))
+
+
+cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint32_t* limit) noexcept nogil:
+    cdef size_t noted = s.head.changed.size
+    cdef Vec[char] key_copy, field_copy     # each removal may free the items that they are in
+    cdef Key field
+    memset(&key_copy, 0, sizeof(key_copy))
+    memset(&field_copy, 0, sizeof(field_copy))
+    cdef const Item* ends = due_field_ends(s, database, key)
+    cdef bint room = copy_into(&key_copy, &key) and put_event(&s.head, NOTIFY_HASH, b"hexpired", database, key)
+    if room and ends != NULL and has_only_expired_fields(s, database, key, ends):
+        room = drop_key(&s.head, database, key)         # one step, however many they are
+        limit[0] -= 1
+        ends = NULL
+    while room and ends != NULL and limit[0]:
+        first_field_end(s.versions.base, ends, &field)
+        room = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
+        limit[0] -= 1
+        ends = due_field_ends(s, database, key)
+    if room and key_find(s.versions.base, &s.versions.head, database, key) == NULL:
+        room = put_event(&s.head, NOTIFY_GENERIC, b"del", database, key)
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    key_copy.release()
+    field_copy.release()
+    return room
 
 
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
@@ -313,3 +419,4 @@ cdef bint store_logged(Store* s, uint64_t index) noexcept nogil:
 cdef void store_refused(Store* s) noexcept nogil:
     s.entry.clear()
     versions_forget(s.versions, s.last_index)
+    store_follow_settings(s)

@@ -13,7 +13,7 @@ from tenure._store.keyspace_events cimport NOTIFY_STRING, put_change_events
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language, drop_ended
 from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
 from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
-from tenure._store.store cimport Store, store_changed, store_undo, store_atomic_write
+from tenure._store.store cimport Store, store_changed, store_is_full, store_undo, store_atomic_write
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare, tree_count, tree_rank
 from tenure._store.versions cimport Savepoint
 
@@ -130,7 +130,7 @@ cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept
             ttl_ms = take_number(r)
             if r.bad or ttl_ms > LONGEST_TTL_MS:
                 return False
-            room[0] = (frees or s.space.in_use <= s.max_bytes) and put_string(
+            room[0] = (frees or not store_is_full(s)) and put_string(
                 &s.head, database, key, s.head.now_ms + <int64_t>ttl_ms if ttl_ms else <int64_t>NEVER, value)
         if room[0] and s.head.changed.size:
             room[0] = put_change_events(&s.head, NOTIFY_STRING, b"set")

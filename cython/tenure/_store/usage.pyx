@@ -12,7 +12,12 @@ cdef extern from * nogil:
 
 
 def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
-    """The bytes in use, the setting `max_memory_bytes`, and the bytes that the store's addresses can hold."""
+    """The bytes in use, the memory limit, and the bytes that the store's addresses can hold."""
     cdef const Space* space = machine.store.space
     cdef uint64_t slabs = space.region.slabs_count - SIZES      # each size of blocks may have begun one
-    return load(&space.in_use, RELAXED), machine.store.max_bytes, slabs * SLAB_BYTES    # relaxed: a statistic
+    return load(&space.in_use, RELAXED), load(&machine.store.max_bytes, RELAXED), slabs * SLAB_BYTES    # relaxed: statistics
+
+
+def evictable_bytes_of(KeyValueMachine machine not None) -> int:
+    """About how many of the bytes in use eviction could free."""
+    return load(&machine.store.evictable_bytes, RELAXED)        # relaxed: a statistic

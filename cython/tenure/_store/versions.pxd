@@ -95,6 +95,7 @@ cdef struct Versions:
     Vec[Sealed] sealed          # from `sealed_from` on
     size_t sealed_from
     BlockQueue[uint64_t] buried
+    uint64_t buried_bytes       # of all nodes and items that were ever buried one by one, without what is in them
     BlockQueue[Mark] marks
     Vec[Chore] chores           # a stack: trees that were dropped, and how far they are taken apart
     uint64_t committed          # version of the published root

@@ -15,10 +15,12 @@ from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst
 
 from tenure._store.node cimport (
-    BORROWS, DATABASES, FORM_BLOB, FORM_TREES, Blob, Database, Item, Node, Root, Trees, item_bytes, item_value, node_bytes,
+    BORROWS, FORM_BLOB, FORM_TREES, KEYSPACES, Blob, Database, Item, Node, Root, Trees, item_bytes, item_value, node_bytes,
     node_children, node_items,
 )
-from tenure._store.space cimport fetch_to_write, space_at, space_give, space_place, space_ready, space_take, space_tidy
+from tenure._store.space cimport (
+    block_room, fetch_to_write, space_at, space_give, space_place, space_ready, space_take, space_tidy,
+)
 
 
 cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
@@ -295,6 +297,7 @@ cdef void retire_node(Versions* v, Node* node) noexcept nogil:
     if is_fresh(v, node.birth):
         free_node(v, node)
     else:
+        v.buried_bytes += block_room(node_bytes(node.level, node.room, node.skip))
         bury(v, buried_of(v, node, NODE))
 
 
@@ -304,6 +307,7 @@ cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil:
     elif is_fresh(v, item.birth):
         free_item(v, item)
     else:
+        v.buried_bytes += block_room(item_bytes(item))
         bury(v, buried_of(v, item, ITEM))
 
 
@@ -315,7 +319,7 @@ cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil:
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil:
     if v.failed or not space_ready(v.space, bytes + <uint64_t>steps * STEP_BYTES + sizeof(Root)):
         return False
-    return v.buried.reserve(<uint64_t>steps * BURIED_PER_STEP + DATABASES * 2 + 1)
+    return v.buried.reserve(<uint64_t>steps * BURIED_PER_STEP + KEYSPACES * 2 + 1)
 
 
 # ------------------------------------------------------------------------------------------------------ back and forth
@@ -333,7 +337,7 @@ cdef void go_back(Versions* v, const Root* to, uint64_t buried_to) noexcept nogi
     cdef size_t floor = v.chores.size
     cdef const Database* now
     cdef int32_t d
-    for d in range(DATABASES):
+    for d in range(KEYSPACES):
         now = &v.head.databases[d]
         if now.keys:
             chore_add(v, now.keys | <uint64_t>TREE << 32, NO_VERSION, to.version)
@@ -547,7 +551,7 @@ cdef void free_blocks(Versions* v) noexcept nogil:
         dispose(v, v.buried[v.buried.end - 1], NO_VERSION, 0)
         v.buried.drop_last()
         do_all_above(v, 0)
-    for i in range(<uint64_t>DATABASES):
+    for i in range(<uint64_t>KEYSPACES):
         chore_add(v, v.head.databases[i].keys | <uint64_t>TREE << 32, NO_VERSION, 0)
         chore_add(v, v.head.databases[i].ends | <uint64_t>TREE << 32, NO_VERSION, 0)
     do_all_above(v, 0)

@@ -122,6 +122,11 @@ def persist(key: Key) -> bytes:
     return encode((b"PERSIST", key_bytes(key)))
 
 
+def mark_evictable(database: int) -> bytes:
+    """Build the request that adds a database to the evictable ones, whatever settings the members were started with."""
+    return encode((b"TENURE.EVICTABLE", b"%d" % database))
+
+
 def remove_expired(database: int) -> bytes:
     """Build an empty transaction with a range: the leader removes all expired keys before it checks a range."""
     return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})

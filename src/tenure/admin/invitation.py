@@ -19,6 +19,8 @@ __all__ = ["NOT_SHARED", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", *CREDENTIAL_FILES})
+# A host of an earlier release refuses these names, so an invitation has them only if they are used.
+NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()))
 
 
 def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
@@ -41,6 +43,6 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
         "config": {
             name: str(value) if isinstance(value, Fraction) else value
             for name, value in dataclasses.asdict(config).items()
-            if name not in NOT_SHARED
+            if name not in NOT_SHARED and (name, value) not in NEWER_DEFAULTS
         },
     }

@@ -65,6 +65,7 @@ DISK = {
 }
 STORE = {
     "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
+    "evictable_bytes": "about how much of that memory eviction could free",
     "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
 }
 FENCES = {
@@ -90,6 +91,7 @@ REDIS = {
     "keys_found": "keys that Redis reads found",
     "keys_absent": "keys that Redis reads did not find",
     "expired_keys": "expired keys that this member removed as the leader",
+    "evicted_keys": "keys that this member evicted as the leader",
     "error_replies": "errors sent to Redis clients",
     "input_bytes": "bytes received from Redis clients",
     "output_bytes": "bytes sent to Redis clients",
@@ -169,7 +171,7 @@ class MemberReport:
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
         found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
-            found["store"] = {"used_bytes": use.used_bytes, "limit_bytes": use.limit_bytes}
+            found["store"] = {name: getattr(use, name) for name in STORE}
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
             found["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store

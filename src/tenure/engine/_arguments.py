@@ -63,6 +63,8 @@ def plain_value(value: object) -> object:
         value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
     if isinstance(value, Mapping):
         return {plain_value(name): plain_value(one) for name, one in value.items()}
+    if isinstance(value, tuple):
+        return list(value)
     if isinstance(value, str):  # other processes do not know a subclass, such as an enum
         return str.__str__(value)
     if isinstance(value, float):

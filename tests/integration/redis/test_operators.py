@@ -135,8 +135,8 @@ def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
     with redis.Redis(port=one.port) as client:
         assert client.config_set("save", "")
         assert client.config_set("appendonly", "yes", "maxmemory-policy", "noeviction", "notify-keyspace-events", "")
-        with pytest.raises(redis.ResponseError, match=r"\bmax_memory_bytes\b"):
-            client.config_set("maxmemory", "100")
+        with pytest.raises(redis.ResponseError, match="where the member is started"):
+            client.config_set("maxclients", "100")
         with pytest.raises(redis.ResponseError, match="config file"):
             client.config_rewrite()
 

@@ -72,6 +72,14 @@ def newcomer(tmp_path, contact, *, table=None, **flags):
 # ---------------------------------------------------------------------------------------------------------- invitations
 
 
+def test_an_invitation_names_the_settings_of_eviction_only_if_they_are_used(cluster):
+    assert not {"eviction_policy", "evictable_databases"} & invitation_json(cluster.settings)["config"].keys()
+    config = dataclasses.replace(cluster.settings.config, evictable_databases=(1,))
+    assert invitation_json(dataclasses.replace(cluster.settings, config=config))["config"]["evictable_databases"] == (
+        1,
+    )
+
+
 def test_an_id_an_address_and_a_directory_are_all_a_new_host_needs(cluster, tmp_path):
     settings, _ = newcomer(tmp_path, cluster.admin)
     assert settings.cluster == "shop"

@@ -38,6 +38,8 @@ def test_the_defaults_are_the_published_ones():
         "max_unit_bytes": 32 << 20,
         "max_frame_bytes": 40 << 20,
         "max_queued_bytes": 64 << 20,
+        "eviction_policy": 0,
+        "evictable_databases": 0,
     }
     assert config.lease_ns == 770_000_000
 
@@ -173,3 +175,16 @@ def test_a_name_is_no_numeric_address():
 
 def test_a_credential_file_may_be_a_path(tmp_path):
     assert Config(secret_file=tmp_path / "secret") == Config(secret_file=str(tmp_path / "secret"))
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("eviction_policy", "lru"), *(("evictable_databases", one) for one in (1, "1", [16], [-1], [True], None))],
+)
+def test_invalid_settings_of_eviction_are_refused_by_name(field, value):
+    with pytest.raises(InvalidArgument, match=f"^{field}: "):
+        Config(**{field: value})
+
+
+def test_evictable_databases_may_be_given_in_any_order():
+    assert Config(evictable_databases=[3, 1, 3]) == Config(evictable_databases=(1, 3))

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 class RealServer:
     """A redis-server behind a socket file, without persistence; it ends with the `with` block."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, program: str = "redis-server") -> None:
         self.path = folder / "redis.sock"
         self.process = subprocess.Popen(
             [
-                shutil.which("redis-server") or "redis-server",
+                shutil.which(program) or program,
                 *("--port", "0", "--unixsocket", self.path, "--dir", folder, "--save", "", "--appendonly", "no"),
                 *("--enable-debug-command", "yes", "--databases", "16"),
             ],

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 COMPARED = {"write", "readonly", "denyoom", "fast", "movablekeys", "blocking"}
 # Messages go through the log here, and the group's time is read behind a fence.
 FLAGS_OF_OURS = {"publish": {"write"}, "spublish": {"write"}, "time": {"readonly"}}
+WITH_NEWER_OPTIONS = {"zrank", "zrevrank"}
 
 
 def parsed(reply: bytes, at: int = 0) -> tuple[Any, int]:
@@ -38,10 +39,9 @@ def rows(commands: list[Any]) -> dict[str, Any]:
     return found
 
 
-def test_every_command_is_declared_as_a_real_server_declares_it(real_server: RealServer):
-    real_server.client.call(b"HELLO", b"2")
-    theirs = rows(parsed(real_server.client.call(b"COMMAND"))[0])
-    ours = {
+def declared(*, newer: bool) -> dict[str, Any]:
+    """The same of our table: the rows that Redis 7.0 has, or those that are `newer`."""
+    return {
         row["name"]: (
             row["arity"],
             COMPARED & row["flags"] - FLAGS_OF_OURS.get(row["name"], set()),
@@ -50,7 +50,13 @@ def test_every_command_is_declared_as_a_real_server_declares_it(real_server: Rea
         for row in commands()
         # those of connections and operators are there when something has loaded them, and mean less here than there
         if not (row["name"].endswith("|help") or row["name"].startswith("tenure.") or "session" in row["flags"])
+        and newer == (row["since"].startswith(("7.2", "7.4", "8.")) or row["name"] in WITH_NEWER_OPTIONS)
     }
+
+
+def test_every_command_is_declared_as_a_real_server_declares_it(real_server: RealServer):
+    real_server.client.call(b"HELLO", b"2")
+    theirs, ours = rows(parsed(real_server.client.call(b"COMMAND"))[0]), declared(newer=False)
     assert ours == {name: theirs.get(name) for name in ours}
     families = ("hash", "list", "set", "sorted-set", "string", "bitmap", "stream", "hyperloglog", "geo")
     assert {row["group"] for row in commands()} >= set(families)

@@ -20,6 +20,8 @@ from tenure._net.resp cimport (
 )
 from tenure._redis.call cimport FLAG_READ, Call, parse_integer, spell_integer
 from tenure._redis.execute cimport check_request, execute_read, execute_atomic_write
+from tenure._store.changes cimport EFFECT_KINDS
+from tenure._store.eviction cimport evict
 from tenure._store.node cimport Key, Root
 from tenure._store.store cimport (
     APPLIED, Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
@@ -296,6 +298,7 @@ cdef const char* carry_out(
         versions_unpin(pair.leader.versions, slot)
     if not done:
         execute_atomic_write(&c, pair.leader, now_ms)
+        evict(pair.leader, now_ms)
     if c.lost:
         return b"memory ran out in a small reply"
     return commit(pair)
@@ -327,7 +330,9 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
     set_limits(&limits, 0)
     resp_next(&p)
     if pair.leader != NULL:
+        pair.leader.started.is_hosted = True
         store_lead(pair.leader, 1, 0)
+        pair.leader.head.kinds = EFFECT_KINDS - 1
     while copy != NULL and pair.leader != NULL and pair.follower != NULL and violation == NULL:
         if resp_parse(&p, copy + at, size - at, &limits, True) != RESP_REQUEST:
             break

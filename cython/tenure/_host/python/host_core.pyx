@@ -304,6 +304,7 @@ cdef class HostCore(GroupCore):
                 raise CoreError("machine", 1)   # another host was faster
             if m.machine.evaluation != NULL:
                 m.machine.evaluation.limit(m.machine.self, options.max_memory_bytes, options.max_value_bytes)
+                m.machine.evaluation.allow_eviction(m.machine.self, options.eviction_policy, options.evictable_databases)
                 self.host.replicas.data[m.group].evaluator = evaluator_new(m)
                 if self.host.replicas.data[m.group].evaluator == NULL:
                     raise MemoryError("no memory for an evaluator")

@@ -1,6 +1,6 @@
 """Converts named settings to a host's configuration structs."""
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._host.host_state cimport HostConfig
 from tenure._net.transport cimport TransportConfig
@@ -13,6 +13,8 @@ cdef struct WalOptions:
     uint64_t snapshot_hold_bytes
     uint64_t max_memory_bytes
     uint64_t max_value_bytes
+    uint32_t eviction_policy
+    uint32_t evictable_databases    # a bit for each
     int64_t grants_wanted_ns    # see `Member`
     bint tells_address          # peers are told where this member is, and dial it there
 

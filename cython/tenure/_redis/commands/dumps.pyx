@@ -1,31 +1,37 @@
 """DUMP and RESTORE: values in the serialisation format of Redis (`rdb.pxd`)."""
 
 from libc.math cimport isnan
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT32_MAX, INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, find_key, is_word, parse_float, reply_bulk,
-    reply_error, reply_nil, reply_ok, reply_syntax, spell_integer, take_integer, time_of_date,
+    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, find_key, is_word, parse_float,
+    reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, spell_integer, take_integer, time_of_date,
 )
+from tenure._redis.commands.field_expiry cimport latest_field_date, may_expire_fields
 from tenure._redis.commands.lists cimport push_one
-from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, piece_bytes
+from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, listpack_number, piece_bytes
 from tenure._redis.encodings.rdb cimport (
-    FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS, VALUE_LIST,
-    VALUE_LIST_PACKED, VALUE_SCORES, VALUE_SCORES_PACKED, VALUE_SET, VALUE_SET_PACKED, VALUE_STREAM, VALUE_STREAM_2,
-    VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, VALUE_STRING, Reading, Value, Writing, checksum, payload_version,
-    read_length, read_little, read_string, reading_begin, reading_release, write_bytes, write_length, write_string,
+    FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, TIMED_HASH_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS,
+    VALUE_LIST, VALUE_LIST_PACKED, VALUE_SCORES, VALUE_SCORES_PACKED, VALUE_SET, VALUE_SET_PACKED, VALUE_STREAM,
+    VALUE_STREAM_2, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, VALUE_STRING, VALUE_TIMED_HASH, VALUE_TIMED_HASH_PACKED,
+    VALUE_VALKEY_TIMED_HASH, Reading, Value, Writing, checksum, payload_version, read_length, read_little, read_string,
+    reading_begin, reading_release, write_bytes, write_length, write_string,
 )
 from tenure._redis.encodings.rdb_streams cimport stream_read, stream_write
 from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
 from tenure._redis.encodings.stream_records cimport Stream, stream_open
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, drop_key, put_element, put_string, set_end
+from tenure._store.effects cimport NEVER, drop_key, end_of, put_element, put_string, set_end, set_field_end
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, elements_count, value_bytes,
     walk_element, walk_first, walk_next,
 )
+from tenure._store.eviction cimport take_reads
+from tenure._store.field_ends cimport field_end, field_ends_find
 from tenure._store.node cimport Item, Key
+from tenure._store.read_log cimport use_hash
+from tenure._store.uses cimport MAX_FREQUENCY, uses_set
 
 cdef Key NOTHING
 NOTHING.bytes = b""
@@ -66,9 +72,26 @@ cdef void write_elements(Writing* w, Call* c, const Item* item) noexcept nogil:
         walk_next(&walk)
 
 
+cdef void write_timed_hash(Writing* w, Call* c, const Item* item, const Item* ends) noexcept nogil:
+    """The earliest date, and before each field how much later its own is, plus one; 0 without a TTL."""
+    cdef int64_t first_ms = end_of(ends), date_ms = date_of_time(c, first_ms), end_ms
+    cdef Element element
+    cdef Walk walk
+    write_bytes(w, &date_ms, 8)
+    write_length(w, elements_count(c.base, item))
+    walk_first(&walk, c.base, item)
+    while walk_element(&walk, &element):
+        end_ms = field_end(c.base, ends, element.key)
+        write_length(w, 0 if end_ms == NEVER else <uint64_t>(end_ms - first_ms) + 1)
+        write_string(w, element.key)
+        write_string(w, element.value)
+        walk_next(&walk)
+
+
 cdef void dump(Call* c) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
-    cdef uint32_t version = PAYLOAD_VERSION
+    cdef const Item* ends = field_ends_find(c.base, c.root, c.database, c.arguments[1])
+    cdef uint32_t version = PAYLOAD_VERSION if ends == NULL else TIMED_HASH_VERSION
     cdef uint64_t sum_
     cdef Writing w
     cdef Stream s
@@ -78,9 +101,11 @@ cdef void dump(Call* c) noexcept nogil:
         reply_nil(c)
         return
     memset(&w, 0, sizeof(w))
-    kind = <char>kind_of(item.type)
+    kind = <char>(kind_of(item.type) if ends == NULL else VALUE_TIMED_HASH)
     write_bytes(&w, &kind, 1)
-    if item.type == TYPE_STRING:
+    if ends != NULL:
+        write_timed_hash(&w, c, item, ends)
+    elif item.type == TYPE_STRING:
         write_string(&w, value_bytes(c.base, item))
     elif item.type == TYPE_STREAM:
         stream_open(&s, c, c.arguments[1])
@@ -121,6 +146,36 @@ cdef bint put_score(Reading* r, Restoring* t, Key member, double score) noexcept
     t.count += 1
     r.bad = r.bad or isnan(score)
     return not t.applies or put_scored(t.call, t.key, member, score)
+
+
+cdef bint put_timed_field(Reading* r, Restoring* t, Key field, Key value, uint64_t date_ms) noexcept nogil:
+    """`date_ms` 0: it has no TTL. A field that has expired is left out."""
+    cdef Call* c = t.call
+    cdef int64_t end_ms = time_of_date(c, <int64_t>date_ms) if date_ms else NEVER
+    r.bad = r.bad or date_ms > <uint64_t>latest_field_date()
+    if r.bad or (date_ms and end_ms <= c.now_ms):
+        t.count += 1
+        return True
+    return put_one(t, TYPE_HASH, field, value) and (
+        not t.applies or changed(c, set_field_end(&c.store.head, c.database, t.key, field, end_ms)))
+
+
+cdef bint read_timed_hash(Reading* r, Restoring* t, Value kind) noexcept nogil:
+    """Redis has a field's date before it, as `write_timed_hash` has. Valkey has it after the value; -1 without a TTL."""
+    cdef uint64_t first_ms = read_little(r, 8) if kind == VALUE_TIMED_HASH else 0, count = read_length(r), date_ms = 0
+    cdef bint room = True
+    cdef Key field, value
+    while room and count and not r.bad:
+        if kind == VALUE_TIMED_HASH:
+            date_ms = read_length(r)
+            date_ms = first_ms + date_ms - 1 if date_ms else 0
+        field = read_string(r)
+        value = read_string(r)
+        if kind == VALUE_VALKEY_TIMED_HASH:
+            date_ms = read_little(r, 8)
+        room = put_timed_field(r, t, field, value, 0 if date_ms == UINT64_MAX else date_ms)
+        count -= 1
+    return room
 
 
 cdef bint read_plain(Reading* r, Restoring* t, Value kind) noexcept nogil:
@@ -177,6 +232,8 @@ cdef bint read_listpack(Reading* r, Restoring* t, Value kind) noexcept nogil:
             all.bad = True
         elif kind == VALUE_HASH_PACKED:
             room = put_one(t, TYPE_HASH, one, piece_bytes(&other))
+        elif kind == VALUE_TIMED_HASH_PACKED:
+            room = put_timed_field(&all, t, one, piece_bytes(&other), <uint64_t>listpack_number(&all))
         elif parse_float(piece_bytes(&other), &score):
             room = put_score(r, t, one, score)
         else:
@@ -211,6 +268,11 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
             t.call, put_string(&t.call.store.head, t.call.database, t.key, NEVER, value))
     if kind == VALUE_LIST or kind == VALUE_SET or kind == VALUE_HASH or kind == VALUE_SCORES:
         return read_plain(r, t, kind)
+    if kind == VALUE_TIMED_HASH or kind == VALUE_VALKEY_TIMED_HASH:
+        return read_timed_hash(r, t, kind)
+    if kind == VALUE_TIMED_HASH_PACKED:
+        read_little(r, 8)       # the earliest date
+        return read_listpack(r, t, kind)
     if kind == VALUE_INTEGERS:
         return read_integers(r, t)
     if kind == VALUE_LIST_PACKED:
@@ -248,21 +310,43 @@ cdef struct Options:
     bint replaces
     bint absolute               # ABSTTL
     int64_t ttl_ms
+    int64_t idle_s              # -1: not given
+    int64_t frequency           # the same
+
+
+cdef bint take_use(Call* c, Key argument, int64_t most, const char* invalid, int64_t* value) noexcept nogil:
+    if not take_integer(c, argument, value):
+        return False
+    if not 0 <= value[0] <= most:
+        reply_error(c, invalid)
+        return False
+    return True
+
+
+cdef void restore_use(Call* c, const Options* o) noexcept nogil:
+    """Only this leader learns of it."""
+    if c.store.uses.databases >> c.database & 1 and (o.frequency if c.store.uses.by_frequency else o.idle_s) >= 0:
+        take_reads(c.store, c.now_ms)
+        uses_set(
+            &c.store.uses, use_hash(c.database, c.arguments[1]), min(max(o.idle_s, <int64_t>0), <int64_t>INT32_MAX) * 1000,
+            <uint32_t>max(o.frequency, <int64_t>0))
 
 
 cdef bint take_options(Call* c, Options* o) noexcept nogil:
-    """IDLETIME and FREQ are ignored, because nothing is evicted here."""
     cdef uint32_t i = 4
-    cdef int64_t ignored
-    memset(o, 0, sizeof(Options))
+    o[0] = Options(False, False, 0, -1, -1)
     while i < c.count:
         if is_word(c.arguments[i], b"replace"):
             o.replaces = True
         elif is_word(c.arguments[i], b"absttl"):
             o.absolute = True
-        elif (is_word(c.arguments[i], b"idletime") or is_word(c.arguments[i], b"freq")) and i + 1 < c.count:
+        elif is_word(c.arguments[i], b"idletime") and i + 1 < c.count and o.frequency < 0:
             i += 1
-            if not take_integer(c, c.arguments[i], &ignored):
+            if not take_use(c, c.arguments[i], INT64_MAX, b"ERR Invalid IDLETIME value, must be >= 0", &o.idle_s):
+                return False
+        elif is_word(c.arguments[i], b"freq") and i + 1 < c.count and o.idle_s < 0:
+            i += 1
+            if not take_use(c, c.arguments[i], MAX_FREQUENCY, b"ERR Invalid FREQ value, must be >= 0 and <= 255", &o.frequency):
                 return False
         else:
             reply_syntax(c)
@@ -271,11 +355,17 @@ cdef bint take_options(Call* c, Options* o) noexcept nogil:
     return True
 
 
+cdef inline bint is_timed_hash(Value kind) noexcept nogil:
+    return kind in (VALUE_TIMED_HASH, VALUE_TIMED_HASH_PACKED, VALUE_VALKEY_TIMED_HASH)
+
+
 cdef bint is_readable(Key payload) noexcept nogil:
-    """Whether the checksum is right, and the payload's type is not one of Valkey's own."""
+    """Whether the checksum is right, and the payload's type means here what it meant to its writer."""
     cdef int version = payload_version(payload)
     if version < 0 or payload.size == FOOT_BYTES:
         return False
+    if payload.bytes[0] == VALUE_VALKEY_TIMED_HASH:
+        return version >= FIRST_VALKEY_VERSION
     return version < FIRST_VALKEY_VERSION or <unsigned char>payload.bytes[0] <= VALUE_STREAM_3
 
 
@@ -302,6 +392,8 @@ cdef void restore(Call* c) noexcept nogil:
         else:
             reply_error(c, b"ERR Bad data format")
         return
+    if is_timed_hash(<Value>payload.bytes[0]) and not may_expire_fields(c):
+        return
     if o.ttl_ms:
         o.ttl_ms = max(time_of_date(c, o.ttl_ms), <int64_t>1) if o.absolute else o.ttl_ms + c.now_ms
     if not changed(c, drop_key(&c.store.head, c.database, c.arguments[1])):
@@ -310,6 +402,7 @@ cdef void restore(Call* c) noexcept nogil:
         reply_ok(c)
     elif read_all(c, payload, True) and changed(
             c, set_end(&c.store.head, c.database, c.arguments[1], o.ttl_ms if o.ttl_ms else NEVER)):
+        restore_use(c, &o)
         reply_ok(c)
     else:
         c.full = True

@@ -4,8 +4,10 @@ import tenure._redis.commands.bitfields
 import tenure._redis.commands.bits
 import tenure._redis.commands.blocking
 import tenure._redis.commands.dumps
+import tenure._redis.commands.field_expiry
 import tenure._redis.commands.functions
 import tenure._redis.commands.geo
+import tenure._redis.commands.group_settings
 import tenure._redis.commands.hashes
 import tenure._redis.commands.hyperloglogs
 import tenure._redis.commands.introspection
@@ -26,5 +28,4 @@ import tenure._redis.commands.stream_reading
 import tenure._redis.commands.streams
 import tenure._redis.commands.strings
 import tenure._redis.commands.subsequences
-import tenure._redis.keyspace_events
 import tenure._redis.users.user_changes

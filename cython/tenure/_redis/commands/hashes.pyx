@@ -10,10 +10,11 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport put_element
+from tenure._store.effects cimport NEVER, put_element, set_field_end
 from tenure._store.elements cimport (
     TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
+from tenure._store.field_ends cimport field_ends_find
 from tenure._store.node cimport Item, Key
 
 
@@ -49,7 +50,7 @@ cdef void hmget(Call* c) noexcept nogil:
 
 
 cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
-    """Fields and values from the third argument on. False: the reply says why, or there is no room."""
+    """Fields and values from the third argument on; they lose their TTLs. False: the reply says why, or there is no room."""
     cdef bint refused
     cdef Element element
     cdef Item* item
@@ -61,10 +62,13 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
     added[0] = 0
     if refused:
         return False
+    cdef bint has_ttls = item != NULL and field_ends_find(c.base, c.root, c.database, c.arguments[1]) != NULL
     for i in range(2, c.count, 2):
         added[0] += item == NULL or not element_find(c.base, item, c.arguments[i], &element)
         if not changed(c, put_element(
                 &c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[i], c.arguments[i + 1])):
+            return False
+        if has_ttls and not changed(c, set_field_end(&c.store.head, c.database, c.arguments[1], c.arguments[i], NEVER)):
             return False
         item = hash_of(c, &refused)     # it may have moved
     return True

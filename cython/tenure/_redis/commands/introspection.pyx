@@ -6,15 +6,19 @@ OBJECT ENCODING names the encoding that Redis would choose with its defaults, si
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_READ, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, is_word, parse_integer, peek_key, reply_array,
-    reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text, spell_integer, take_integer,
+    FLAG_FAST, FLAG_READ, FLAG_SHOWS_USE, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, is_word, parse_integer, peek_key,
+    reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text, spell_integer, take_integer,
 )
 from tenure._redis.table cimport declare, reply_help
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, elements_count, is_packed, value_bytes,
     walk_element, walk_first, walk_next,
 )
-from tenure._store.node cimport FORM_BLOB, Item, Key, item_bytes
+from tenure._store.eviction cimport take_reads
+from tenure._store.field_ends cimport field_ends_find
+from tenure._store.node cimport BY_KEY, FORM_BLOB, Item, Key, item_bytes, item_key
+from tenure._store.read_log cimport use_hash
+from tenure._store.uses cimport uses_idle_ms
 from tenure._store.versions cimport blob_of_item
 
 cdef enum:
@@ -66,7 +70,9 @@ cdef const char* encoding_of(Call* c, const Item* item) noexcept nogil:
     if item.type == TYPE_SET:
         return b"intset" if count <= MAX_INTEGERS and are_integers(c, item) else b"hashtable"
     if item.type == TYPE_HASH:
-        return b"listpack" if count <= MAX_FIELDS and are_short(c, item, 0) else b"hashtable"
+        if count > MAX_FIELDS or not are_short(c, item, 0):
+            return b"hashtable"
+        return b"listpack" if field_ends_find(c.base, c.root, c.database, item_key(item, BY_KEY)) == NULL else b"listpackex"
     if item.type == TYPE_SORTED_SET:
         return b"listpack" if count <= MAX_SCORES and are_short(c, item, 8) else b"skiplist"
     return b"stream"
@@ -88,12 +94,34 @@ cdef void refcount(Call* c) noexcept nogil:
         reply_integer(c, 1)
 
 
-cdef void untracked(Call* c) noexcept nogil:
-    """IDLETIME and FREQ: nothing is evicted here, and a read leaves no trace."""
+cdef void reply_use(Call* c, bint of_frequency) noexcept nogil:
+    """Only the thread that changes the store may look at its uses, so the leader answers."""
+    cdef uint32_t frequency
+    cdef int64_t idle_ms
     if peek_key(c, c.arguments[2]) == NULL:
         reply_nil(c)
+    elif c.store == NULL:
+        c.undecided = True
+    elif of_frequency and not c.store.uses.by_frequency:
+        reply_error(c, b"ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
+    elif c.store.uses.by_frequency and not of_frequency:
+        reply_error(c, b"ERR An LFU maxmemory policy is selected, idle time not tracked.")
+    elif not c.store.uses.databases >> c.database & 1:
+        reply_error(
+            c, b"ERR The use of keys is tracked only in databases that can be evicted: see maxmemory-policy and "
+            b"evictable-databases")
     else:
-        reply_error(c, b"ERR How often and when keys are read is not tracked")
+        take_reads(c.store, c.now_ms)
+        idle_ms = uses_idle_ms(&c.store.uses, use_hash(c.database, c.arguments[2]), &frequency)
+        reply_integer(c, <int64_t>frequency if of_frequency else idle_ms // 1000)
+
+
+cdef void freq(Call* c) noexcept nogil:
+    reply_use(c, True)
+
+
+cdef void idletime(Call* c) noexcept nogil:
+    reply_use(c, False)
 
 
 cdef void help_(Call* c) noexcept nogil:
@@ -103,9 +131,11 @@ cdef void help_(Call* c) noexcept nogil:
 declare(b"object", NULL, -2, 0, 0, 0, 0, GROUP_GENERIC, b"2.2.3", b"Inspects how a value is stored.")
 declare(b"object|encoding", encoding, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3",
         b"Returns the encoding that Redis would use.")
-declare(b"object|freq", untracked, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"4.0.0", b"Is refused: reads are not tracked.")
+declare(b"object|freq", freq, 3, FLAG_READ | FLAG_SHOWS_USE, 2, 2, 1, GROUP_GENERIC, b"4.0.0",
+        b"Returns how often a key is used, on a logarithmic scale.")
 declare(b"object|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"6.2.0", b"Lists the subcommands.")
-declare(b"object|idletime", untracked, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3", b"Is refused: reads are not tracked.")
+declare(b"object|idletime", idletime, 3, FLAG_READ | FLAG_SHOWS_USE, 2, 2, 1, GROUP_GENERIC, b"2.2.3",
+        b"Returns the seconds since a key was used.")
 declare(b"object|refcount", refcount, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3", b"Returns 1.")
 
 

@@ -36,6 +36,7 @@ cdef struct Scan:
     bint any_name               # there is no pattern
     Key prefix                  # the common prefix of all matches
     Key type                    # null: any
+    bint no_values
 
 
 cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
@@ -150,6 +151,13 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
     cdef int64_t count = 10
     s.any_name = True
     while i < c.count:
+        if is_word(c.arguments[i], b"novalues"):
+            if c.command.group != GROUP_HASH:
+                reply_error(c, b"ERR NOVALUES option can only be used in HSCAN")
+                return False
+            s.no_values = True
+            i += 1
+            continue
         if i + 1 == c.count:
             reply_syntax(c)
             return False
@@ -238,15 +246,15 @@ cdef bint scan_tree(Call* c, const Item* item, Scan* s, Vec[Element]* found) noe
     return True
 
 
-cdef void reply_elements(Call* c, const Item* item, const Vec[Element]* found) noexcept nogil:
+cdef void reply_elements(Call* c, const Item* item, const Vec[Element]* found, bint no_values) noexcept nogil:
     cdef char text[64]
     cdef Key score
     cdef uint64_t i
     score.bytes = text
-    reply_array(c, found.size if item == NULL or item.type == TYPE_SET else 2 * found.size)
+    reply_array(c, found.size if item == NULL or item.type == TYPE_SET or no_values else 2 * found.size)
     for i in range(found.size):
         reply_bulk(c, name_of(item, &found.data[i]))
-        if item.type == TYPE_HASH:
+        if item.type == TYPE_HASH and not no_values:
             reply_bulk(c, found.data[i].value)
         elif item.type == TYPE_SORTED_SET:
             score.size = spell_float(score_of(&found.data[i]), text)
@@ -270,7 +278,7 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
     elif not (scan_tree(c, item, &s, &found) if elements_tree(item) else scan_packed(c, item, &s, &found)):
         c.lost = True
     reply_place(c, s.place)
-    reply_elements(c, item, &found)
+    reply_elements(c, item, &found, s.no_values)
     found.release()
 
 

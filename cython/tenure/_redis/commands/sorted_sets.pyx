@@ -9,7 +9,7 @@ from tenure._redis.blocked cimport still_lacks
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed,
     is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float, reply_integer, reply_nil, reply_nil_array,
-    reply_syntax, take_float,
+    reply_syntax, reply_wrong_arity, take_float,
 )
 from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements, take_multi_pop
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
@@ -192,15 +192,30 @@ cdef void zmscore(Call* c) noexcept nogil:
 cdef void reply_rank(Call* c, bint reversed) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = sorted_set_of(c, &refused)
+    cdef bint with_score = c.count == 4
+    cdef Item* item
     cdef uint64_t rank
+    if c.count > 4:
+        reply_wrong_arity(c)
+        return
+    if with_score and not is_word(c.arguments[3], b"withscore"):
+        reply_syntax(c)
+        return
+    item = sorted_set_of(c, &refused)
     if refused:
         return
     if item == NULL or not element_find(c.base, item, c.arguments[2], &element):
-        reply_nil(c)
+        if with_score:
+            reply_nil_array(c)
+        else:
+            reply_nil(c)
         return
     rank = elements_below(c.base, item, element.key)
+    if with_score:
+        reply_array(c, 2)
     reply_integer(c, <int64_t>(elements_count(c.base, item) - 1 - rank if reversed else rank))
+    if with_score:
+        reply_float(c, score_of(&element))
 
 
 cdef void zrank(Call* c) noexcept nogil:
@@ -316,9 +331,9 @@ declare(b"zpopmax", zpopmax, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GR
 declare(b"zpopmin", zpopmin, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"5.0.0",
         b"Pops the members with the lowest scores.")
 declare(b"zrandmember", zrandmember, -2, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0", b"Returns members at random.")
-declare(b"zrank", zrank, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zrank", zrank, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Returns the rank of a member, from the lowest score.")
 declare(b"zrem", zrem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Removes members.")
-declare(b"zrevrank", zrevrank, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zrevrank", zrevrank, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Returns the rank of a member, from the highest score.")
 declare(b"zscore", zscore, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns the score of a member.")

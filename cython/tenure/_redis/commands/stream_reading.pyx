@@ -124,8 +124,18 @@ cdef void reply_no_group(Call* c, Key key, Key group) noexcept nogil:
     reply_error(c, text)
 
 
+cdef void reply_meaningless(Call* c, int id) noexcept nogil:
+    cdef char text[256]
+    snprintf(
+        text, sizeof(text), b"ERR The %c ID is meaningless in the context of XREADGROUP: you want to read the history of this "
+        b"consumer by specifying a proper ID, or use the > ID to get new messages. The %c ID would just return an empty "
+        b"result set.", id, id)
+    reply_error(c, text)
+
+
 cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexcept nogil:
     cdef Key text = c.arguments[r.keys + r.streams + i]
+    cdef Element last
     cdef Group group
     cdef Stream s
     memset(place, 0, sizeof(Place))
@@ -134,13 +144,14 @@ cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexce
     if r.by_group and not group_find(&s, r.group, &group):
         reply_no_group(c, s.key, r.group)
         return False
-    if text.size == 1 and text.bytes[0] == c"$":
+    if text.size == 1 and (text.bytes[0] == c"$" or text.bytes[0] == c"+"):
         if r.by_group:
-            reply_error(c, b"ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
-                        b"consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
-                        b"return an empty result set.")
+            reply_meaningless(c, text.bytes[0])
             return False
         place.behind = s.head.last
+        if text.bytes[0] == c"+" and entry_at_end(&s, True, &last):
+            place.behind = id_in(&last)
+            id_step(&place.behind, True)
         return True
     if text.size == 1 and text.bytes[0] == c">":
         if not r.by_group:

@@ -1,6 +1,7 @@
 """The subcommands of CLIENT, such as LIST, KILL, UNBLOCK, SETNAME and REPLY."""
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memset, strlen
 
 from tenure._core.clock cimport clock_monotonic_ns
@@ -40,6 +41,23 @@ cdef bint set_name(Client* c, const Key* name) noexcept nogil:
     return True
 
 
+cdef bint set_library(Client* c, const Key* what, const Key* value) noexcept nogil:
+    """CLIENT SETINFO. A long value is cut, since clients send it unasked."""
+    cdef bint is_version = is_word(what, b"lib-ver")
+    cdef uint32_t size = min(value.size, <uint32_t>NAME_BYTES - 1)
+    cdef int shown = <int>min(what.size, <uint32_t>64)
+    cdef char text[160]
+    if not is_version and not is_word(what, b"lib-name"):
+        snprintf(text, sizeof(text), b"ERR Unrecognized option '%.*s'", shown, what.bytes)
+    elif not name_allowed(value):
+        snprintf(text, sizeof(text), b"ERR %.*s cannot contain spaces, newlines or special characters.", shown, what.bytes)
+    else:
+        memcpy(c.library[is_version], value.bytes, size)
+        c.library[is_version][size] = 0
+        return emit_simple(&c.output, b"OK")
+    return error(&c.output, text)
+
+
 # -------------------------------------------------------------------------------------------------------------- one client
 
 cdef uint32_t subscriptions_to(const Client* c, uint32_t kind) noexcept nogil:
@@ -56,7 +74,8 @@ cdef bint put_flags(Vec[char]* out, const Client* c) noexcept nogil:
         (not c.monitoring or put_text(out, b"O")) and (c.subscriptions.size == 0 or put_text(out, b"P"))
         and (not c.transaction.open or put_text(out, b"x")) and (not c.blocked or put_text(out, b"b"))
         and (c.tracking.flags == 0 or put_text(out, b"t")) and (not c.tracking.flags & TRACKING_BROKEN or put_text(out, b"R"))
-        and (not c.tracking.flags & TRACKING_BCAST or put_text(out, b"B")) and (out.size > begin or put_text(out, b"N")))
+        and (not c.tracking.flags & TRACKING_BCAST or put_text(out, b"B")) and (not c.no_touch or put_text(out, b"T"))
+        and (out.size > begin or put_text(out, b"N")))
 
 
 cdef inline int64_t redirect_of(const Client* c) noexcept nogil:
@@ -103,11 +122,14 @@ cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
         and put_text(out, b" psub=") and put_number(out, subscriptions_to(c, TO_PATTERN))
         and put_text(out, b" ssub=") and put_number(out, subscriptions_to(c, TO_SHARD))
         and put_text(out, b" multi=") and put_number(out, <int64_t>c.transaction.parts_count if c.transaction.open else -1)
-        and put_buffers(out, c) and put_size(out, b" pending=", c.ops)
+        and put_size(out, b" watch=", c.transaction.watched_count) and put_buffers(out, c)
+        and put_size(out, b" pending=", c.ops)
         and put_text(out, b" cmd=") and put_text(out, last_command)
         and put_text(out, b" user=") and put_user(out, c)
         and put_text(out, b" redir=") and put_number(out, redirect_of(c))
-        and put_text(out, b" resp=") and put_number(out, c.protocol) and put_text(out, b"\n")
+        and put_text(out, b" resp=") and put_number(out, c.protocol)
+        and put_text(out, b" lib-name=") and put_text(out, c.library[0])
+        and put_text(out, b" lib-ver=") and put_text(out, c.library[1]) and put_text(out, b"\n")
     )
 
 
@@ -144,6 +166,12 @@ cdef bint is_user(const Client* c, Key name) noexcept nogil:
     return c.user.name.size == name.size and memcmp(c.user.name.bytes, name.bytes, name.size) == 0
 
 
+cdef bint is_older(const Client* c, Key seconds) noexcept nogil:
+    cdef int64_t age_s = 0
+    resp_integer(seconds.bytes, seconds.size, &age_s)
+    return (clock_monotonic_ns() - c.since_ns) // 1000000000 >= age_s
+
+
 cdef bint fits(const Client* c, const Op* op) noexcept nogil:
     """Whether the client passes all filters, which are pairs of a name and a value. Of several ids, one has to match."""
     cdef const Key* all = <const Key*>op.request
@@ -164,6 +192,9 @@ cdef bint fits(const Client* c, const Op* op) noexcept nogil:
                 return False
         elif is_word(&all[i], b"user"):
             if not is_user(c, all[i + 1]):
+                return False
+        elif is_word(&all[i], b"maxage"):
+            if not is_older(c, all[i + 1]):
                 return False
         elif is_word(&all[i], b"skipme"):
             skips_caller = is_word(&all[i + 1], b"yes")
@@ -260,7 +291,7 @@ cdef bint list_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
 cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     """CLIENT KILL with an address, or with filter pairs that must all match."""
     cdef Key filters[4]
-    cdef int64_t id
+    cdef int64_t id, age_s
     cdef uint32_t i
     if count == 3:
         filters[0].bytes, filters[0].size = b"addr", 4
@@ -274,6 +305,11 @@ cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
         if is_word(&arguments[i], b"id"):
             if not resp_integer(arguments[i + 1].bytes, arguments[i + 1].size, &id) or id <= 0:
                 return error(&c.output, b"ERR client-id should be greater than 0")
+        elif is_word(&arguments[i], b"maxage"):
+            if not resp_integer(arguments[i + 1].bytes, arguments[i + 1].size, &age_s):
+                return error(&c.output, b"ERR maxage is not an integer or out of range")
+            if age_s <= 0:
+                return error(&c.output, b"ERR maxage should be greater than 0")
         elif is_word(&arguments[i], b"type"):
             if not is_type(&arguments[i + 1]):
                 return error(&c.output, b"ERR Unknown client type")
@@ -365,6 +401,10 @@ cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
         return emit_integer(out, redirect_of(c))
     if is_word(what, b"trackinginfo"):
         return tracking_info(c)
-    if most == 3 and not is_on_or_off(&arguments[2]):
+    if is_word(what, b"setinfo"):
+        return set_library(c, &arguments[2], &arguments[3])
+    if not is_on_or_off(&arguments[2]):
         return error(out, b"ERR syntax error")
+    if is_word(what, b"no-touch"):
+        c.no_touch = is_word(&arguments[2], b"on")
     return emit_simple(out, b"OK")

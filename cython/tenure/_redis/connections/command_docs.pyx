@@ -8,13 +8,15 @@ from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_WHILE_PAUSED, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI,
     FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_WRITE, GROUPS, Command,
 )
-from tenure._redis.connections.wording cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
 from tenure._redis.key_arguments cimport KeyPlaces, keys_of
+from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
-from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name
+from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
 
 cdef enum:
     FLAGS = 11
+    PATTERN_BYTES = 4096
     MAX_NAMES = 10000           # of one request: a short name may have a description of several KiB
 
 cdef uint32_t flag_bits[FLAGS]
@@ -152,6 +154,34 @@ cdef bint put_all(Vec[char]* out, int32_t protocol, bint documents, bint names) 
     return enough
 
 
+cdef bint passes(const Command* command, const Key* kind, Key value) noexcept nogil:
+    if is_word(kind, b"aclcat"):
+        return category_of(value) >= 0 and category_has(category_of(value), command)
+    return is_word(kind, b"pattern") and pattern_fits(value, text_key(command.name))        # no command is a module's
+
+
+cdef bint put_filtered(Vec[char]* out, const Key* words, uint32_t count) noexcept nogil:
+    """FILTERBY MODULE name | ACLCAT category | PATTERN pattern. Case is ignored, and subcommands are listed, too."""
+    cdef char lower[PATTERN_BYTES]
+    cdef uint32_t found = 0, i
+    cdef bint enough
+    if count != 3 or not is_word(&words[0], b"filterby") or not (
+            is_word(&words[1], b"module") or is_word(&words[1], b"aclcat") or is_word(&words[1], b"pattern")):
+        return error(out, b"ERR syntax error")
+    if words[2].size > PATTERN_BYTES:
+        return error(out, b"ERR the filter is too long: it has at most 4096 bytes")
+    for i in range(words[2].size):
+        lower[i] = words[2].bytes[i] + 32 if c"A" <= words[2].bytes[i] <= c"Z" else words[2].bytes[i]
+    cdef Key value = Key(&lower[0], words[2].size)
+    for i in range(commands_count()):
+        found += passes(command_at(i), &words[1], value)
+    enough = emit_array(out, found)
+    for i in range(commands_count()):
+        if passes(command_at(i), &words[1], value):
+            enough = enough and bulk_text(out, command_at(i).name)
+    return enough
+
+
 cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcept nogil:
     """Reply with the keys of the command that is given as the arguments."""
     cdef const Command* command = command_of(arguments, count)
@@ -192,8 +222,8 @@ cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* ar
     if is_word(&arguments[1], b"count"):
         return emit_integer(out, count_commands()) if count == 2 else wrong_arity(
             out, b"command", arguments[1].bytes, arguments[1].size)
-    if is_word(&arguments[1], b"list") and count == 2:
-        return put_all(out, protocol, False, True)
+    if is_word(&arguments[1], b"list"):
+        return put_all(out, protocol, False, True) if count == 2 else put_filtered(out, arguments + 2, count - 2)
     if is_word(&arguments[1], b"getkeys"):
         return put_keys(out, arguments + 2, count - 2) if count > 3 else wrong_arity(
             out, b"command", arguments[1].bytes, arguments[1].size)

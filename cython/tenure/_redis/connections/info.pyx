@@ -1,6 +1,6 @@
 """Builds the sections of the INFO reply."""
 
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
@@ -29,6 +29,9 @@ from tenure._redis.connections.types cimport (
     OBSTACLE_BYTES, Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
 )
 from tenure._redis.table cimport command_at, commands_count
+from tenure._store.memory_settings cimport (
+    SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, MemorySettings, memory_settings_in, policy_name,
+)
 from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.tree cimport tree_count
 from tenure._store.versions cimport versions_pin, versions_unpin
@@ -37,9 +40,19 @@ cdef enum:
     SAMPLE_NS = 100000000       # the shortest time over which a rate is measured
 
 
-cdef int64_t max_memory(const Front* f) noexcept nogil:
-    """What the items of the store may take; 0: there is no limit."""
-    return 0 if f.store.max_bytes > <uint64_t>INT64_MAX else <int64_t>f.store.max_bytes
+cdef void read_memory_settings(const Front* f, ShownMemory* shown) noexcept nogil:
+    cdef MemorySettings current
+    cdef int32_t slot
+    cdef uint32_t i
+    cdef int size = 0
+    memory_settings_in(f.store.versions.base, versions_pin(f.store.versions, &slot), &f.store.started, &current)
+    versions_unpin(f.store.versions, slot)
+    shown.limit = max(<int64_t>current.values[<int>SETTING_LIMIT], <int64_t>0)
+    shown.policy = policy_name(current.values[<int>SETTING_POLICY])
+    shown.databases[0] = 0
+    for i in range(<uint32_t>OWN_DATABASE):
+        if current.values[<int>SETTING_DATABASES] >> i & 1:
+            size += snprintf(shown.databases + size, sizeof(shown.databases) - size, b"%s%u", b"," if size else b"", i)
 
 
 cdef bint names(const Key* arguments, uint32_t count, const char* section) noexcept nogil:
@@ -95,7 +108,7 @@ cdef bint put_stats(Vec[char]* text, const Front* f, const FrontCounts* counts) 
         and put_field(text, b"keyspace_hits", <int64_t>counts.keys_found)
         and put_field(text, b"keyspace_misses", <int64_t>counts.keys_absent)
         and put_field(text, b"expired_keys", <int64_t>counts.expired_keys)
-        and put_field(text, b"evicted_keys", 0)
+        and put_field(text, b"evicted_keys", <int64_t>counts.evicted_keys)
         and put_field(text, b"pubsub_channels", subscribed_names(f, TO_CHANNEL))
         and put_field(text, b"pubsub_patterns", subscribed_names(f, TO_PATTERN))
         and put_field(text, b"pubsubshard_channels", subscribed_names(f, TO_SHARD))
@@ -228,13 +241,16 @@ cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
     cdef int64_t bytes = resident_bytes()
     cdef int64_t dataset = <int64_t>f.store.space.in_use       # owned by the loop; an inexact value is fine here
     cdef int64_t peak = max(bytes, dataset, <int64_t>usage_of(RUSAGE_SELF).ru_maxrss * 1024)
+    cdef ShownMemory shown
+    read_memory_settings(f, &shown)
     return (
         heading(text, b"# Memory\r\n") and put_field(text, b"used_memory", dataset)
         and put_human(text, b"used_memory_human", dataset) and put_field(text, b"used_memory_rss", bytes)
         and put_human(text, b"used_memory_rss_human", bytes) and put_field(text, b"used_memory_dataset", dataset)
         and put_field(text, b"used_memory_peak", peak) and put_human(text, b"used_memory_peak_human", peak)
-        and put_field(text, b"maxmemory", max_memory(f)) and put_human(text, b"maxmemory_human", max_memory(f))
-        and put_text(text, b"maxmemory_policy:noeviction\r\n")
+        and put_field(text, b"maxmemory", shown.limit) and put_human(text, b"maxmemory_human", shown.limit)
+        and put_text(text, b"maxmemory_policy:") and put_text(text, shown.policy)
+        and put_text(text, b"\r\nevictable_databases:") and put_text(text, shown.databases) and put_text(text, b"\r\n")
     )
 
 

@@ -6,7 +6,7 @@ from libc.string cimport memset, strcmp, strlen
 from tenure._core.clock cimport clock_wall_ms
 from tenure._core.posix cimport close
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_integer, emit_map, emit_raw, resp_integer
+from tenure._net.resp cimport emit_array, emit_integer, emit_map, emit_raw, resp_integer
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_SERVER,
     CommandGroup,
@@ -56,6 +56,10 @@ cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* a
 
 # ------------------------------------------------------------------------------------------------------------ durability
 
+cdef inline int64_t followers_in_quorum(const ClientSide* s) noexcept nogil:
+    return addresses_in(s.addresses).count // 2 if s.addresses != NULL else 0
+
+
 cdef bint wait_for_copies(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     """Acknowledged writes are already on a majority of the disks, so reply with that count without waiting."""
     cdef int64_t wanted, timeout_ms
@@ -64,7 +68,23 @@ cdef bint wait_for_copies(ClientSide* s, Client* c, const Key* arguments, uint32
         return error(&c.output, b"ERR value is not an integer or out of range")
     if timeout_ms < 0:
         return error(&c.output, b"ERR timeout is negative")
-    return emit_integer(&c.output, addresses_in(s.addresses).count // 2 if s.addresses != NULL else 0)
+    return emit_integer(&c.output, followers_in_quorum(s))
+
+
+cdef bint wait_for_disks(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    """WAITAOF: as WAIT, with the leader's own disk first."""
+    cdef int64_t own, others, timeout_ms
+    if not resp_integer(arguments[1].bytes, arguments[1].size, &own):
+        return error(&c.output, b"ERR value is not an integer or out of range")
+    if not 0 <= own <= 1:
+        return error(&c.output, b"ERR value is out of range, value must between 0 and 1")
+    if not resp_integer(arguments[2].bytes, arguments[2].size, &others) or others < 0:
+        return error(&c.output, b"ERR value is out of range, must be positive")
+    if not resp_integer(arguments[3].bytes, arguments[3].size, &timeout_ms):
+        return error(&c.output, b"ERR timeout is not an integer or out of range")
+    if timeout_ms < 0:
+        return error(&c.output, b"ERR timeout is negative")
+    return emit_array(&c.output, 2) and emit_integer(&c.output, 1) and emit_integer(&c.output, followers_in_quorum(s))
 
 
 cdef bint last_save(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -158,6 +178,8 @@ cdef const char* DONE = b"+OK\r\n"
 
 add_open(b"wait", 3, wait_for_copies, GROUP_CONNECTION, b"3.0.0",
          b"Counts the members that have stored the acknowledged writes.")
+add_open(b"waitaof", 4, wait_for_disks, GROUP_CONNECTION, b"7.2.0",
+         b"Counts the disks that have the acknowledged writes.")
 add(b"lastsave", 1, NULL, last_save, GROUP_SERVER, b"1.0.0",
     b"Returns the current time: acknowledged writes are always on disk.")
 add(b"save", 1, DONE, NULL, GROUP_SERVER, b"1.0.0", b"Does nothing: acknowledged writes are on disk already.", FLAG_NO_MULTI)

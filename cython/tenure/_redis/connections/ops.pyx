@@ -26,11 +26,12 @@ from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, Envelope, forwar
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
 )
+from tenure._host.shared_reads cimport share_reads
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._redis.call cimport FLAG_DEDUPLICATED
+from tenure._redis.call cimport FLAG_DEDUPLICATED, FLAG_SHOWS_USE
 from tenure._redis.connections.polls cimport poll_finish, poll_park, polls_release, polls_step
 from tenure._redis.connections.types cimport (
     OP_IS_ERRAND, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
@@ -155,6 +156,8 @@ cdef void op_begin(Front* f, Op* op) noexcept nogil:
         return
     op_link(f, op)
     if op.kind == OP_IS_WRITE:
+        if op.command != NULL and op.command.flags & FLAG_SHOWS_USE:
+            share_reads(f.member)
         op.completion.done = write_done
         begin_write(f, op)
     else:

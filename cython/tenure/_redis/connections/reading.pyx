@@ -4,7 +4,7 @@ The loop's own thread is the one that publishes roots, so it needs no slot to ke
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libc.string cimport memset
+from libc.string cimport memset, strcmp
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._redis.call cimport MAX_REPLY, Call
@@ -50,6 +50,8 @@ cdef Reading read_here(
     call.protocol = c.protocol
     call.reply = &c.output
     call.for_user = user_of(c)
+    if not c.no_touch or strcmp(command.name, b"touch") == 0:
+        call.reads = s.front.store.reads
     cdef int64_t now_ms = max(s.now_ms, <int64_t>root.time_ms, received_time_ms(s.front.store.versions.shared))
     done = execute_read(&call, s.front.store.versions.base, root, now_ms)
     close_root(s, slot)

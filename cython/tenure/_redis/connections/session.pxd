@@ -3,12 +3,9 @@
 from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
-from tenure._redis.connections.types cimport Client, ClientSide, Front
+from tenure._redis.connections.types cimport Client, ClientSide
 from tenure._store.node cimport Key
 
 # Appends the reply to the client's output; may set `closing`. False without memory.
 cdef bint session_execute(
     ClientSide* s, Client* client, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
-# Whether a CONFIG request validly sets `notify-keyspace-events`, the one setting that the group stores. If so, the two `words`
-# become the command for the leader.
-cdef bint changes_group_setting(const Front* f, const Key* arguments, uint32_t count, Key* words) noexcept nogil

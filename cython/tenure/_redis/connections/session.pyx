@@ -1,4 +1,4 @@
-"""PING, HELLO, AUTH, CLIENT, CONFIG, COMMAND and other commands about a connection or this member.
+"""PING, HELLO, AUTH, SELECT and other commands about a connection or this member.
 
 They read no keys, and only those facts about the member that it publishes for all threads. Replies have the texts and shapes
 that clients of Redis expect.
@@ -8,9 +8,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.string cimport memcpy, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport (
-    emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_raw, emit_simple, resp_format, resp_integer,
-)
+from tenure._net.resp cimport emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CONNECTION, GROUP_PUBSUB, GROUP_SERVER,
     GROUP_TRANSACTIONS,
@@ -19,11 +17,11 @@ from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.authentication cimport default_needs_password, greet, recognise
 from tenure._redis.connections.client_commands cimport client, set_name
 from tenure._redis.connections.command_docs cimport command_about_commands
-from tenure._redis.connections.info cimport info, max_memory, reset_statistics, server_version
+from tenure._redis.connections.config_commands cimport config
+from tenure._redis.connections.info cimport info, server_version
 from tenure._redis.connections.monitors cimport stop_monitoring
 from tenure._redis.connections.operator_commands cimport operate
-from tenure._redis.connections.replies cimport begin_atomic_write
-from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, wrong_arity
 from tenure._redis.connections.sentinel cimport role, role_of, sentinel
 from tenure._redis.connections.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
 from tenure._redis.connections.tracking cimport stop_tracking
@@ -31,15 +29,10 @@ from tenure._redis.connections.types cimport (
     HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC,
     SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUBSUB,
     SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL, SESSION_SSUBSCRIBE,
-    SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, Front, forget_parts,
-    forget_watched,
+    SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, forget_parts, forget_watched,
 )
-from tenure._redis.patterns cimport pattern_fits
-from tenure._redis.scripting.script_runs cimport busy_after_ms
 from tenure._redis.table cimport declare_session
-from tenure._store.keyspace_events cimport event_flags_letters
-from tenure._store.node cimport OWN_DATABASE, Root
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.node cimport OWN_DATABASE
 
 
 # ------------------------------------------------------------------------------------------------- the client's identity
@@ -108,165 +101,6 @@ cdef bint syntax_in_hello(Vec[char]* out, const Key* option) noexcept nogil:
     return emit_error(out, text, size + shown + 1)
 
 
-# ------------------------------------------------------------------------------------------------------------ CONFIG
-
-cdef enum:
-    SETTINGS = 14
-
-
-cdef void settings(const Front* f, const char** names, const char** texts, int64_t* numbers) noexcept nogil:
-    """A null text means the number."""
-    cdef int i
-    names[0] = b"save"
-    texts[0] = b""
-    names[1] = b"appendonly"
-    texts[1] = b"yes"                                     # what was acknowledged is in the log
-    names[2] = b"appendfsync"
-    texts[2] = b"always"
-    names[3] = b"maxmemory"
-    texts[3] = NULL
-    numbers[3] = max_memory(f)
-    names[4] = b"maxmemory-policy"
-    texts[4] = b"noeviction"
-    names[5] = b"databases"
-    texts[5] = b"16"
-    names[6] = b"timeout"
-    texts[6] = b"0"
-    names[7] = b"bind"
-    texts[7] = f.config.address
-    for i in range(8, SETTINGS):
-        texts[i] = NULL
-    names[8] = b"port"
-    numbers[8] = f.port
-    names[9] = b"maxclients"
-    numbers[9] = f.config.max_clients
-    names[10] = b"proto-max-bulk-len"
-    numbers[10] = f.config.limits.argument_bytes
-    names[11] = b"busy-reply-threshold"
-    names[12] = b"lua-time-limit"                         # its old name
-    numbers[11] = numbers[12] = busy_after_ms()
-
-
-cdef bint asks_for(Key pattern, const char* name) noexcept nogil:
-    """Ignores case."""
-    cdef char lower[64]
-    cdef uint32_t i
-    if pattern.size > sizeof(lower):
-        return False
-    for i in range(pattern.size):
-        lower[i] = pattern.bytes[i] + 32 if c"A" <= pattern.bytes[i] <= c"Z" else pattern.bytes[i]
-    pattern.bytes = lower
-    return pattern_fits(pattern, text_key(name))
-
-
-cdef bint has_value(const Front* f, const Key* name, Key value) noexcept nogil:
-    """Whether a setting already has this value. Programs often set it just to be sure."""
-    cdef const char* names[SETTINGS]
-    cdef const char* texts[SETTINGS]
-    cdef int64_t numbers[SETTINGS]
-    cdef int64_t number
-    cdef int32_t i
-    settings(f, names, texts, numbers)
-    for i in range(SETTINGS - 1):
-        if is_word(name, names[i]):
-            if texts[i] != NULL:
-                return is_word(&value, texts[i])
-            return resp_integer(value.bytes, value.size, &number) and number == numbers[i]
-    return False
-
-
-cdef bint may_set(const Front* f, const Key* arguments, uint32_t count) noexcept nogil:
-    """Every setting but one is fixed when the member starts, and can only be set to the value that it has."""
-    cdef uint32_t i
-    for i in range(2, count, 2):
-        if not is_word(&arguments[i], b"notify-keyspace-events") and not has_value(f, &arguments[i], arguments[i + 1]):
-            return False
-    return True
-
-
-cdef bint changes_group_setting(const Front* f, const Key* arguments, uint32_t count, Key* words) noexcept nogil:
-    cdef bint found = False
-    cdef uint32_t i
-    if not is_word(&arguments[1], b"set") or count % 2 or not may_set(f, arguments, count):
-        return False
-    for i in range(2, count, 2):
-        if is_word(&arguments[i], b"notify-keyspace-events"):
-            words[0], words[1] = text_key(b"tenure.notices"), arguments[i + 1]
-            found = True
-    return found
-
-
-cdef bint set_config(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef Key words[2]
-    if changes_group_setting(s.front, arguments, count, words):
-        return begin_atomic_write(s, c, words, 2)
-    if may_set(s.front, arguments, count):
-        return emit_simple(&c.output, b"OK")
-    return error(
-        &c.output, b"ERR CONFIG SET changes only notify-keyspace-events; set everything else, such as max_memory_bytes, where "
-        b"the member is started")
-
-
-cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:
-    """Copy the group's `notify-keyspace-events` letters, zero-terminated."""
-    cdef int32_t slot
-    cdef const Root* root = versions_pin(f.store.versions, &slot)
-    cdef Key letters = event_flags_letters(f.store.versions.base, root)
-    cdef size_t taken = min(<size_t>letters.size, size - 1)
-    memcpy(into, letters.bytes, taken)
-    into[taken] = 0
-    versions_unpin(f.store.versions, slot)
-
-
-cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef const Front* f = s.front
-    cdef char letters[64]
-    cdef Vec[char]* out = &c.output
-    cdef const char* names[SETTINGS]
-    cdef const char* texts[SETTINGS]
-    cdef int64_t numbers[SETTINGS]
-    cdef char digits[20]
-    cdef int32_t found = 0, i
-    cdef uint32_t k
-    cdef const Key* chosen[SETTINGS]                    # the pattern that chose it
-    cdef bint enough
-    if is_word(&arguments[1], b"resetstat") and count == 2:
-        reset_statistics(f)
-        return emit_simple(out, b"OK")
-    if is_word(&arguments[1], b"rewrite") and count == 2:
-        return error(out, b"ERR The server is running without a config file")
-    if is_word(&arguments[1], b"set") and count >= 4 and count % 2 == 0:
-        return set_config(s, c, arguments, count)
-    if not is_word(&arguments[1], b"get"):
-        if is_word(&arguments[1], b"set") or is_word(&arguments[1], b"resetstat"):
-            return wrong_arity(out, b"config", arguments[1].bytes, arguments[1].size)
-        return unknown_subcommand(out, b"config", &arguments[1])
-    if count < 3:
-        return wrong_arity(out, b"config", arguments[1].bytes, arguments[1].size)
-    settings(f, names, texts, numbers)
-    read_letters(f, letters, sizeof(letters))
-    names[SETTINGS - 1], texts[SETTINGS - 1] = b"notify-keyspace-events", letters
-    for i in range(SETTINGS):
-        chosen[i] = NULL
-        for k in range(2, count):
-            if chosen[i] == NULL and asks_for(arguments[k], names[i]):
-                chosen[i] = &arguments[k]
-        if chosen[i] != NULL:
-            found += 1
-    enough = emit_map(out, found, c.protocol)
-    for i in range(SETTINGS):
-        if chosen[i] != NULL:
-            if is_word(chosen[i], names[i]):
-                enough = enough and emit_bulk(out, chosen[i].bytes, chosen[i].size)     # a name comes back as it was spelt
-            else:
-                enough = enough and bulk_text(out, names[i])
-            if texts[i] != NULL:
-                enough = enough and bulk_text(out, texts[i])
-            else:
-                enough = enough and emit_bulk(out, digits, resp_format(numbers[i], digits))
-    return enough
-
-
 # -------------------------------------------------------------------------------------------------------------- rest
 
 cdef bint ping(Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -303,6 +137,7 @@ cdef bint reset(ClientSide* s, Client* c) noexcept nogil:
     c.database = 0
     c.protocol = 2
     c.name_size = 0
+    c.no_touch = False
     greet(s, c)
     return emit_simple(&c.output, b"RESET")
 
@@ -359,7 +194,7 @@ declare_session(
     b"client", SESSION_CLIENT, -2, 0, GROUP_CONNECTION, b"2.4.0", b"Shows and controls the clients of this member.")
 declare_session(b"command", SESSION_COMMAND, -1, 0, GROUP_SERVER, b"2.8.13", b"Describes the commands.")
 declare_session(b"config", SESSION_CONFIG, -2, FLAG_ADMIN | FLAG_DANGEROUS, GROUP_SERVER, b"2.0.0",
-                b"Shows the settings of this member.")
+                b"Shows the settings of this member, and changes those of the group.")
 declare_session(
     b"discard", SESSION_DISCARD, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"2.0.0",
     b"Discards the commands queued since MULTI.")

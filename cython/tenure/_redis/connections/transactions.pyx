@@ -15,11 +15,12 @@ from tenure._core.vec cimport Vec
 from tenure._host.member cimport OUTCOME_OK
 from tenure._net.resp cimport emit_array, emit_raw, emit_simple, resp_integer
 from tenure._redis.call cimport FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION
+from tenure._redis.connections.config_commands cimport MAX_SETTING_WORDS, group_setting_words
 from tenure._redis.connections.reading cimport value_bytes_of
 from tenure._redis.connections.replies cimport append_reply, op_new, op_write, reply_in_turn
 from tenure._redis.connections.rights cimport is_forbidden, put_part_of
 from tenure._redis.connections.wording cimport error, is_word, line_end, reply_end
-from tenure._redis.connections.session cimport changes_group_setting, session_execute
+from tenure._redis.connections.session cimport session_execute
 from tenure._redis.connections.statistics cimport COUNT_CALLS, COUNT_FAILED, count_command, count_error
 from tenure._redis.connections.subscriptions cimport record_missed, replay_missed
 from tenure._redis.connections.tracking cimport invalidate_cache, marked_request, may_cache, track_leader_read
@@ -104,7 +105,8 @@ cdef bint defer(ClientSide* s, Transaction* t, const Command* command, const Key
 
 cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef Transaction* t = &c.transaction
-    cdef Key words[2]
+    cdef Key words[MAX_SETTING_WORDS]
+    cdef uint32_t used = group_setting_words(s.front, arguments, count, words) if command.session == SESSION_CONFIG else 0
     cdef bint enough
     if command.flags & FLAG_NO_MULTI or is_passed_on(command, arguments, count):
         t.broken = True
@@ -116,8 +118,8 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
         t.writes = t.writes or not command.flags & FLAG_READ
         enough = put_part_of(&t.parts, c, t.database, arguments, count) and enqueue(
             s, t, command, arguments, count if may_cache(c, command) else 0)
-    elif command.session == SESSION_CONFIG and changes_group_setting(s.front, arguments, count, words):
-        enough = put_command_part(&t.parts, 0, words, 2) and enqueue(s, t, command, NULL, 0)
+    elif used:
+        enough = put_command_part(&t.parts, 0, words, used) and enqueue(s, t, command, NULL, 0)
     else:
         enough = defer(s, t, command, arguments, count)
     t.parts_count += 1

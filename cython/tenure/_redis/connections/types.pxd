@@ -241,6 +241,8 @@ cdef struct Client:
     const Command* last_command
     uint32_t name_size
     char name[NAME_BYTES]
+    char library[2][NAME_BYTES]     # of CLIENT SETINFO: its name and its version, zero-terminated
+    bint no_touch                   # CLIENT NO-TOUCH
     char address[64]
     char local_address[64]
     Vec[Subscription] subscriptions
@@ -294,6 +296,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Number keys_found
         Number keys_absent
         Number expired_keys             # that this member removed as a leader
+        Number evicted_keys             # the same
         Number error_replies
         Number input_bytes
         Number output_bytes

@@ -46,7 +46,7 @@ cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* sub
     cdef char text[320]
     if is_word(subcommand, b"help"):
         return emit_array(out, 1) and bulk_text(
-            out, b"as in Redis 7.0; `docs/redis.md` has each subcommand, and what is different")
+            out, b"as in Redis 7.4; `docs/redis.md` has each subcommand, and what is different")
     cdef size_t size = append(text, 0, b"ERR unknown subcommand '", 24), i
     size = append(text, size, subcommand.bytes, min(<size_t>subcommand.size, <size_t>SHOWN_BYTES))
     size = append(text, size, b"'. Try ", 7)

@@ -26,11 +26,15 @@ cdef enum Value:
     VALUE_STREAM_2 = 19
     VALUE_SET_PACKED = 20
     VALUE_STREAM_3 = 21         # the last type that Redis and Valkey share
+    VALUE_VALKEY_TIMED_HASH = 22    # Redis used the number only in release candidates
+    VALUE_TIMED_HASH = 24       # with TTLs of fields
+    VALUE_TIMED_HASH_PACKED = 25
     VALUE_STREAM_4 = 26
     VALUE_STREAM_5 = 27
 
 cdef enum:
     PAYLOAD_VERSION = 10        # Redis 7.0
+    TIMED_HASH_VERSION = 12     # Redis 7.4
     FIRST_VALKEY_VERSION = 80   # Valkey 9
     FOOT_BYTES = 10             # the version, and a checksum
 

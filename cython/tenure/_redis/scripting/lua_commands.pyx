@@ -544,9 +544,9 @@ cdef void put_common(State* L) noexcept nogil:
     put_value(L, b"LOG_VERBOSE", 1)
     put_value(L, b"LOG_NOTICE", 2)
     put_value(L, b"LOG_WARNING", 3)
-    lua.pushstring(L, b"7.0.15")
+    lua.pushstring(L, b"7.4.0")
     lua.setfield(L, -2, b"REDIS_VERSION")
-    put_value(L, b"REDIS_VERSION_NUM", 0x0007000F)
+    put_value(L, b"REDIS_VERSION_NUM", 0x00070400)
 
 
 cdef void push_loading_commands(State* L) noexcept nogil:

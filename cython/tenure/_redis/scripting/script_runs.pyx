@@ -20,6 +20,7 @@ from tenure._redis.scripting.lua_interpreter cimport (
 from tenure._redis.scripting.lua_limits cimport is_held, leave, pace_hook
 from tenure._redis.scripting.lua_sandbox cimport give_interpreter, renew_thread, take_interpreter
 from tenure._redis.users.users cimport line_of, user_read, users_in
+from tenure._store.store cimport store_is_full
 
 cdef enum:
     SLICE_NS = 1000000
@@ -169,7 +170,7 @@ cdef Interpreter* interpreter_for(Call* c) noexcept nogil:
 
 
 cdef bint is_full(const Call* c) noexcept nogil:
-    return c.store != NULL and c.store.space.in_use > c.store.max_bytes
+    return c.store != NULL and store_is_full(c.store)
 
 
 cdef const char* refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:

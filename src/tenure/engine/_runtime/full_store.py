@@ -1,7 +1,8 @@
 """Reports a store that has reached its limit, or is about to: once in the log, and as a notice while it lasts.
 
 A transaction that would pass the limit is undone as a whole. So a store may refuse every write and still stay just
-below its limit, and the report begins a little earlier.
+below its limit, and the report begins a little earlier. What eviction could free does not count, since a
+cache is always full.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._store.machine import KeyValueMachine
-from tenure._store.usage import memory_of
+from tenure._store.usage import evictable_bytes_of, memory_of
 from tenure.engine.protocol import Notice
 
 if TYPE_CHECKING:
@@ -31,11 +32,12 @@ class StoreUse(NamedTuple):
     used_bytes: int
     limit_bytes: int
     is_set: bool
+    evictable_bytes: int
 
     @property
     def share(self) -> float:
-        """How much of the limit is used."""
-        return self.used_bytes / self.limit_bytes
+        """How much of the limit is used by what cannot be evicted."""
+        return (self.used_bytes - self.evictable_bytes) / self.limit_bytes
 
     def explained(self, member_id: int) -> str:
         """What a full store means, and the remedy."""
@@ -55,7 +57,8 @@ def fullest(machines: Iterable[object]) -> StoreUse | None:
     for group, machine in enumerate(machines):
         if isinstance(machine, KeyValueMachine):
             used, setting, capacity = memory_of(machine)
-            uses.append(StoreUse(group, used, min(setting, capacity), setting <= capacity))
+            evictable = min(evictable_bytes_of(machine), used)
+            uses.append(StoreUse(group, used, min(setting, capacity), setting <= capacity, evictable))
     return max(uses, key=lambda use: use.share, default=None)
 
 

@@ -1,0 +1,12 @@
+"""What other commands need of the TTLs of hash fields."""
+
+from libc.stdint cimport int64_t
+
+from tenure._redis.call cimport Call
+
+cdef inline int64_t latest_field_date() noexcept nogil:
+    """Redis keeps a field's expiry in 46 bits of milliseconds, and refuses later ones."""
+    return (<int64_t>1 << 46) - 1
+
+# Whether the group's level allows giving a field a TTL. False: the reply says why not.
+cdef bint may_expire_fields(Call* c) noexcept nogil

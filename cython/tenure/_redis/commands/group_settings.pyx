@@ -1,0 +1,152 @@
+"""The commands that change the settings which a group stores. `connections/config_commands.pyx` sends the first of them."""
+
+from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
+from libc.string cimport memset
+
+from tenure._redis.call cimport (
+    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_MANY, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call,
+    changed, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
+)
+from tenure._redis.table cimport declare
+from tenure._store.keyspace_events cimport event_flags_read, event_flags_set
+from tenure._store.memory_settings cimport (
+    POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, MemorySetting, change_memory_setting, mark_evictable,
+    policy_name,
+)
+from tenure._store.node cimport OWN_DATABASE, Key
+from tenure._store.store cimport store_follow_settings
+
+cdef enum:
+    UNITS = 8
+
+cdef struct Setting:
+    bint is_of_events
+    MemorySetting which
+    uint64_t value
+
+cdef const char* unit_names[UNITS]
+cdef uint64_t unit_bytes[UNITS]
+unit_names[:] = [b"", b"b", b"k", b"kb", b"m", b"mb", b"g", b"gb"]
+unit_bytes[:] = [1, 1, 1000, 1 << 10, 1000000, 1 << 20, 1000000000, 1 << 30]
+
+
+cdef Key take_digits(Key* text) noexcept nogil:
+    cdef Key digits = Key(text.bytes, 0)
+    while digits.size < text.size and c"0" <= text.bytes[digits.size] <= c"9":
+        digits.size += 1
+    text[0] = Key(text.bytes + digits.size, text.size - digits.size)
+    return digits
+
+
+cdef bint parse_limit(Key text, uint64_t* bytes) noexcept nogil:
+    """A number and a unit, such as 100mb. 0 means no limit."""
+    cdef int i
+    if parse_unsigned(take_digits(&text), bytes):
+        for i in range(UNITS):
+            if is_word(text, unit_names[i]) and bytes[0] <= <uint64_t>INT64_MAX // unit_bytes[i]:
+                bytes[0] = bytes[0] * unit_bytes[i] if bytes[0] else UINT64_MAX
+                return True
+    return False
+
+
+cdef bint parse_policy(Key text, uint64_t* policy) noexcept nogil:
+    policy[0] = 0
+    while policy[0] < POLICIES and not is_word(text, policy_name(policy[0])):
+        policy[0] += 1
+    return policy[0] < POLICIES
+
+
+cdef bint parse_databases(Key text, uint64_t* databases) noexcept nogil:
+    """Numbers with commas or spaces between them."""
+    cdef uint64_t number
+    databases[0] = 0
+    while text.size:
+        if text.bytes[0] == c"," or text.bytes[0] == c" ":
+            text = Key(text.bytes + 1, text.size - 1)
+        elif parse_unsigned(take_digits(&text), &number) and number < OWN_DATABASE:
+            databases[0] |= <uint64_t>1 << number
+        else:
+            return False
+    return True
+
+
+cdef bint refuse(Call* c, Key name, const char* why) noexcept nogil:
+    cdef char text[320]
+    snprintf(
+        text, sizeof(text), b"ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+        <int>min(name.size, <uint32_t>64), name.bytes, why)
+    reply_error(c, text)
+    return False
+
+
+cdef bint take_setting(Call* c, Key name, Key text, Setting* setting) noexcept nogil:
+    """False: the reply has the error."""
+    cdef uint32_t event_flags
+    memset(setting, 0, sizeof(Setting))
+    if is_word(name, b"maxmemory"):
+        setting.which = SETTING_LIMIT
+        return parse_limit(text, &setting.value) or refuse(c, name, b"argument must be a memory value")
+    if is_word(name, b"maxmemory-policy"):
+        setting.which = SETTING_POLICY
+        return parse_policy(text, &setting.value) or refuse(
+            c, name, b"argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, "
+            b"allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
+    if is_word(name, b"evictable-databases"):
+        setting.which = SETTING_DATABASES
+        return parse_databases(text, &setting.value) or refuse(c, name, b"argument must be numbers from 0 to 15, such as 1,2")
+    if not is_word(name, b"notify-keyspace-events"):
+        return refuse(c, name, b"the group does not store this setting")
+    setting.is_of_events = True
+    return event_flags_read(text, &event_flags) or refuse(c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+
+
+cdef bint store_setting(Call* c, const Setting* setting, Key text) noexcept nogil:
+    if setting.is_of_events:
+        return changed(c, event_flags_set(&c.store.head, text))
+    return changed(c, change_memory_setting(&c.store.head, &c.store.started, setting.which, setting.value))
+
+
+cdef void configure(Call* c) noexcept nogil:
+    """TENURE.CONFIG name value [name value ...]: all of them, or none."""
+    cdef Setting setting
+    cdef uint32_t i
+    if c.count % 2 == 0:
+        reply_syntax(c)
+        return
+    for i in range(1, c.count, 2):
+        if not take_setting(c, c.arguments[i], c.arguments[i + 1], &setting):
+            return
+    for i in range(1, c.count, 2):
+        take_setting(c, c.arguments[i], c.arguments[i + 1], &setting)
+        if not store_setting(c, &setting, c.arguments[i + 1]):
+            return
+    store_follow_settings(c.store)
+    reply_ok(c)
+
+
+cdef void set_event_flags(Call* c) noexcept nogil:
+    cdef Setting setting
+    if take_setting(c, Key(b"notify-keyspace-events", 22), c.arguments[1], &setting) and store_setting(
+            c, &setting, c.arguments[1]):
+        reply_ok(c)
+
+
+cdef void evictable(Call* c) noexcept nogil:
+    """TENURE.EVICTABLE database: adds it to the evictable ones. A cache sends it each time that it starts."""
+    cdef int64_t database
+    if not take_integer(c, c.arguments[1], &database):
+        return
+    if not 0 < database < OWN_DATABASE:
+        reply_error(c, b"ERR a cache's database is one from 1 to 15; database 0 is evicted only by maxmemory-policy")
+    elif changed(c, mark_evictable(&c.store.head, &c.store.started, <uint32_t>database)):
+        store_follow_settings(c.store)
+        reply_ok(c)
+
+
+declare(b"tenure.config", configure, -3, FLAG_WRITE | FLAG_MANY | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0,
+        GROUP_SERVER, b"7.4.0", b"What CONFIG SET does with the settings of memory.")
+declare(b"tenure.evictable", evictable, 2, FLAG_WRITE | FLAG_DANGEROUS | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_GENERIC, b"7.4.0",
+        b"Adds a database to those whose keys may be evicted.")
+declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+        b"What CONFIG SET notify-keyspace-events does.")

@@ -1,0 +1,34 @@
+"""Creates and empties read logs."""
+
+from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
+
+
+cdef ReadLog* read_log_new() noexcept nogil:
+    cdef void* at = mmap(NULL, sizeof(ReadLog), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+    return <ReadLog*>(NULL if at == MAP_FAILED else at)
+
+
+cdef void read_log_free(ReadLog* log) noexcept nogil:
+    if log != NULL:
+        munmap(log, sizeof(ReadLog))
+
+
+cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil:
+    # relaxed: see read_log.pxd. A needless store would take the cache line away from every reader.
+    if log.databases.load(memory_order_relaxed) != databases:
+        log.databases.store(databases, memory_order_relaxed)
+
+
+cdef void read_log_drain(
+        ReadLog* log, void (*take)(void* context, uint32_t hash, uint32_t count) noexcept nogil, void* context) noexcept nogil:
+    cdef uint32_t size = READ_SLOTS // READ_REGIONS, region, i
+    cdef uint64_t record
+    for region in range(READ_REGIONS):
+        if not log.written[region].load(memory_order_relaxed):      # relaxed, here and below: see read_log.pxd
+            continue
+        log.written[region].store(0, memory_order_relaxed)
+        for i in range(region * size, (region + 1) * size):
+            record = log.slots[i].load(memory_order_relaxed)
+            if record:
+                log.slots[i].store(0, memory_order_relaxed)
+                take(context, <uint32_t>(record >> 32), min(<uint32_t>record, <uint32_t>MAX_READS))

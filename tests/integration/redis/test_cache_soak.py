@@ -1,0 +1,24 @@
+"""The short form of `python -m tests.soak.cache`."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from .peers import lacking
+
+
+@pytest.mark.long
+def test_djangos_cache_and_sessions_work_with_twice_as_many_entries_as_fit():
+    pytest.importorskip("django")
+    if shutil.which("redis-server") is None:
+        lacking("no redis-server is installed")
+    command = [sys.executable, "-m", "tests.soak.cache", "--minutes", "0.2", "--mib", "4", "--rate", "500"]
+    done = subprocess.run(
+        command, cwd=Path(__file__).parents[3], capture_output=True, text=True, timeout=300, check=False
+    )
+    assert (done.returncode, done.stdout.splitlines()[-1:]) == (0, ["passed"]), done.stdout + done.stderr

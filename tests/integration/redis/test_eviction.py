@@ -1,0 +1,179 @@
+"""Eviction in real groups: its settings, the reads of followers and attached processes, and changes of leader."""
+
+from __future__ import annotations
+
+import threading
+import time
+
+import pytest
+import redis
+from tests.slowness import fast_enough
+
+import tenure
+from tenure._api import commands
+from tenure.engine._runtime.full_store import fullest
+from tenure.testing import Cluster
+
+from . import cluster as clusters
+from .cluster import wait_until
+from .wire import Error, Status, Wire, encode
+
+OK = Status(b"OK")
+LIMIT = 1 << 20
+PAGE = "p" * 900
+LRU = {"max_memory_bytes": LIMIT, "eviction_policy": 1}
+
+
+def fill(wire: Wire, prefix: str, count: int) -> None:
+    wire.send(b"".join(encode("SET", f"{prefix}{n}", PAGE) for n in range(count)))
+    assert [wire.reply() for _ in range(count)] == [OK] * count
+
+
+def info(port: int) -> dict[str, object]:
+    with redis.Redis(port=port) as client:
+        return client.info()
+
+
+def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_path):
+    settings = [b"maxmemory", b"1048576", b"maxmemory-policy", b"allkeys-lfu", b"evictable-databases", b"1,3"]
+    with clusters.cluster(tmp_path, 3) as made:
+        leader = made.elect_now()
+        with Wire(made.follower().port) as wire, Wire(leader.port) as listener:
+            line = "CONFIG SET maxmemory 1mb maxmemory-policy ALLKEYS-LFU evictable-databases 3,1"
+            assert wire.run(f"{line} notify-keyspace-events Ee; SET flag on; SELECT 1") == [OK] * 3
+            assert wire.call("CONFIG", "GET", *settings[::2]) == settings
+            listener.call("SUBSCRIBE", "__keyevent@1__:evicted")
+            fill(wire, "page", 2000)
+            evicted = [listener.reply()[2] for _ in range(2000 - wire.call("DBSIZE"))]
+            assert wire.call("EXISTS", *evicted) == 0
+            assert info(leader.port)["evicted_keys"] == len(evicted) > 900
+        for member in made.members.values():
+            wait_until(lambda port=member.port: 0.97 * LIMIT < info(port)["used_memory"] <= LIMIT)
+        made.close()
+        made.members = {id: made.start(id) for id in made.addresses}
+        with Wire(made.elect_now().port) as wire:
+            assert wire.run("GET flag; SELECT 1") == [b"on", OK]
+            fill(wire, "other", 500)
+            assert wire.call("CONFIG", "GET", *settings[::2]) == settings
+            assert wire.run("MULTI; CONFIG SET maxmemory 0; EXEC")[2] == [OK]
+            assert wire.call("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
+
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("threads", [0, 2])
+def test_what_only_a_follower_reads_is_kept(tmp_path, threads):
+    with (
+        clusters.cluster(tmp_path, 3, redis_io_threads=threads, **LRU) as made,
+        Wire(made.elect_now().port) as leader,
+        Wire(made.follower().port) as follower,
+    ):
+        fill(leader, "hot", 50)
+        fill(leader, "cold", 50)
+        for turn in range(12):
+            fill(leader, f"page{turn}:", 200)
+            time.sleep(0.02)  # uses within a hundredth of a second count as simultaneous
+            assert None not in follower.call("MGET", *(f"hot{n}" for n in range(50)))
+            assert follower.call("OBJECT", "IDLETIME", "hot0") <= 1  # sends the reads ahead
+        assert leader.call("KEYS", "cold*") == []
+
+
+def test_reads_reach_an_idle_leader_unless_the_client_asks_not_to_touch(tmp_path):
+    with (
+        clusters.cluster(tmp_path, 3, eviction_policy=2) as made,
+        Wire(made.elect_now().port) as leader,
+        Wire(made.follower().port) as follower,
+    ):
+        leader.run("SET read 1; SET unread 1; SET touched 1")
+        follower.run("CLIENT NO-TOUCH on; GET unread; TOUCH touched; CLIENT NO-TOUCH off; GET read")
+
+        def frequencies() -> list[object]:
+            return leader.run("MULTI; OBJECT FREQ unread; OBJECT FREQ touched; OBJECT FREQ read; EXEC")[-1]
+
+        wait_until(lambda: (found := frequencies())[0] + 1 == found[1] == found[2])
+
+
+def test_reads_in_an_attached_process_count(tmp_path):
+    port = clusters.free_port()
+    config = tenure.Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lfu")
+    with (
+        tenure.open(tmp_path / "store", shared=True, config=config, redis=f"127.0.0.1:{port}") as holder,
+        tenure.open(tmp_path / "store", shared=True, config=config) as attached,
+        Wire(port) as wire,
+    ):
+        holder.set_many({"hot": b"1", "cold": b"1"})
+        for _ in range(300):
+            assert attached.get("hot") == b"1"
+        wait_until(lambda: wire.call("OBJECT", "FREQ", "hot") > 8)
+        fill(wire, "page", 3000)
+        assert attached.get_many(["hot", "cold"]) == [b"1", None]
+
+
+def test_a_cache_that_marks_its_database_costs_no_flag_and_no_lock_and_is_not_reported_as_full():
+    with Cluster(1, redis=True, config=tenure.Config(max_memory_bytes=LIMIT)) as cluster:
+        store, engine = cluster.leader, cluster.engines[1]
+        store["flag"] = b"on"
+        with store.lock("job"), Wire(int(engine.redis_address.rpartition(":")[2])) as wire:  # raises if it is lost
+            store._backend.send(commands.mark_evictable(1), None)
+            wire.call("SELECT", 1)
+            fill(wire, "page", 3000)
+            store.set_many({f"more{n}": PAGE.encode() for n in range(100)})
+            assert (store["flag"], len(store)) == (b"on", 101)
+            wait_until(lambda: fullest([engine.state_machine]).share < 0.2)
+            assert "store_full" not in repr(engine.status().notices)
+
+
+def test_a_client_and_an_attached_process_can_mark_a_database(tmp_path):
+    port = clusters.free_port()
+    with (
+        tenure.open(tmp_path / "store", shared=True, redis=f"127.0.0.1:{port}"),
+        tenure.open(tmp_path / "store", shared=True) as attached,
+        tenure.connect(f"127.0.0.1:{port}") as client,
+    ):
+        for database, store in enumerate((attached, client), 1):
+            assert store._backend.send(commands.mark_evictable(database), None) == b"+OK\r\n"
+        with Wire(port) as wire:
+            assert wire.call("CONFIG", "GET", "evict*") == [b"evictable-databases", b"1,2"]
+
+
+@pytest.mark.long
+def test_members_stay_equal_while_entries_are_evicted_and_leaders_change(tmp_path):
+    errors, over = [], threading.Event()
+
+    def write(port: int) -> None:
+        with Wire(port) as wire:
+            for n in range(1_000_000):
+                if over.is_set():
+                    return
+                wire.send(
+                    encode("SET", f"k{port}:{n}", PAGE * 4)
+                    + encode("HSETEX", f"h{n % 99}", "PX", 300, "FIELDS", 1, n, n)
+                )
+                errors.extend(reply for _ in range(2) if isinstance(reply := wire.reply(), Error))
+
+    with clusters.cluster(tmp_path, 3, snapshot_every=200, **LRU) as made:
+        for _ in range(3):
+            leader, follower = made.leader(), made.follower()
+            over.clear()
+            writer = threading.Thread(target=write, args=(follower.port,))
+            writer.start()
+            try:
+                before = leader.counts()["evicted_keys"]
+                wait_until(lambda: leader.counts()["evicted_keys"] > before + 300)  # noqa: B023
+                leader.close()
+                successor = made.leader(leader)
+                before = successor.counts()["evicted_keys"]
+                wait_until(lambda: successor.counts()["evicted_keys"] > before + 600)  # noqa: B023
+                made.members[leader.id] = made.start(leader.id)
+            finally:
+                over.set()
+                writer.join()
+            made.check_hashes()
+    assert not [error for error in errors if not error.startswith((b"TRYAGAIN", b"UNKNOWN"))]
+
+
+@pytest.mark.figures
+def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
+    from tests.soak.cache.costs import ratios
+
+    for name, ratio in ratios(rounds=5).items():
+        fast_enough(ratio <= 1.3, f"{name} costs {ratio:.2f} times as much at the limit")

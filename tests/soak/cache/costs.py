@@ -1,0 +1,69 @@
+"""What GET and SET cost at the memory limit, relative to a store without one. `python -m tests.soak.cache.costs`
+
+Each figure is the median of rounds that alternate between the two stores, by the processor time of this process. The
+members run in it, and redis-benchmark does not. Every SET adds a key, so at the limit it also evicts one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import statistics
+import subprocess
+import time
+import timeit
+from typing import TYPE_CHECKING
+
+import tenure
+from tenure.testing import Cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+LIMIT = 16 << 20
+KEYS = 20_000  # that are read
+NEW = ("-t", "set", "-d", "200", "-r", "1000000000")
+KNOWN = ("-d", "200", "-r", str(KEYS))
+
+
+def benchmark(cluster: Cluster, requests: int, pipeline: int, *options: str) -> None:
+    port = str(cluster.leader.engine.redis_address).rpartition(":")[2]
+    command = ["redis-benchmark", "-q", "-p", port, "-c", "32", "-n", str(requests), "-P", str(pipeline), *options]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=300)
+
+
+def python_gets(cluster: Cluster) -> None:
+    keys = [b"key:%012d" % n for n in range(KEYS)]
+    timeit.timeit("for key in keys: get(key)", globals={"keys": keys, "get": cluster.leader.get}, number=20)
+
+
+def cost_s(work: Callable[[Cluster], None], cluster: Cluster) -> float:
+    before = time.process_time()
+    work(cluster)
+    return time.process_time() - before
+
+
+def ratios(rounds: int) -> dict[str, float]:
+    works: dict[str, Callable[[Cluster], None]] = {
+        "GET": lambda cluster: benchmark(cluster, 20_000, 1, "-t", "get", *KNOWN),
+        "GET, 16 in a pipeline": lambda cluster: benchmark(cluster, 200_000, 16, "-t", "get", *KNOWN),
+        "store.get": python_gets,
+        "SET": lambda cluster: benchmark(cluster, 10_000, 1, *NEW),
+        "SET, 16 in a pipeline": lambda cluster: benchmark(cluster, 30_000, 16, *NEW),
+    }
+    configs = (tenure.Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lru"), tenure.Config())
+    with contextlib.ExitStack() as stack:
+        full, free = (stack.enter_context(Cluster(3, redis=True, config=config)) for config in configs)
+        for cluster in (full, free):
+            benchmark(cluster, 70_000, 16, *NEW)
+            benchmark(cluster, 4 * KEYS, 16, "-t", "set", *KNOWN)
+        found = {}
+        for name, work in works.items():
+            cost = functools.partial(cost_s, work)
+            found[name] = statistics.median(cost(full) / cost(free) for _ in range(rounds))
+        return found
+
+
+if __name__ == "__main__":
+    for name, ratio in ratios(rounds=9).items():
+        print(f"{name}: {ratio:.2f}")

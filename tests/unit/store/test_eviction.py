@@ -1,0 +1,320 @@
+"""A store at its memory limit: which keys go, which never do, and what is known of their use."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from tenure._redis.codec import ReplyError, decode, encode
+from tenure._store import transaction
+from tenure._store.host_by_hand import HostByHand
+from tenure._store.machine import KeyValueMachine
+from tenure._store.usage import evictable_bytes_of, memory_of
+from tenure.config import EVICTION_POLICIES, Config
+
+LIMIT = 1 << 20
+PAGE = b"p" * 900
+FIT = 1050  # about so many pages
+NEWEST_KIND = 16
+
+
+class Cache:
+    def __init__(self, policy: str = "noeviction", databases: tuple[int, ...] = (), limit: int | None = LIMIT) -> None:
+        self.machine = KeyValueMachine()
+        self.host = HostByHand(self.machine)
+        self.now_ms = 2_000_000_040_000  # the beginning of a minute
+        self.start_with(policy, databases, limit)
+        self.host.agree(NEWEST_KIND)
+
+    def start_with(self, policy: str, databases: tuple[int, ...] = (), limit: int | None = LIMIT) -> None:
+        options = Config(eviction_policy=policy, evictable_databases=databases).options()
+        self.host.limit(limit or 2**64 - 1, options["eviction_policy"], options["evictable_databases"])
+        self.host.lead()
+
+    def call(self, *words: bytes | str | int, database: int = 0) -> object:
+        arguments = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+        try:
+            return decode(self.host.propose(encode(arguments, database), self.now_ms))
+        except ReplyError as error:
+            return error
+
+    def fill(self, prefix: str, count: int, *options: str | int, database: int = 0) -> int:
+        """Write pages, ten milliseconds apart. Returns how many were refused."""
+        refused = 0
+        for n in range(count):
+            self.now_ms += 10
+            refused += isinstance(self.call("SET", f"{prefix}{n}", PAGE, *options, database=database), ReplyError)
+        return refused
+
+    def left(self, prefix: str, database: int = 0) -> int:
+        return self.machine.hold().count(prefix.encode(), prefix.encode() + b"\xff", database)
+
+    @property
+    def used(self) -> int:
+        return memory_of(self.machine)[0]
+
+
+@pytest.mark.parametrize("policy", EVICTION_POLICIES[1:])
+def test_every_policy_keeps_the_store_just_below_its_limit_and_refuses_nothing(policy):
+    cache = Cache(policy)
+    assert cache.fill("first", 2 * FIT, "EX", 3600) == 0
+    for n in range(200):
+        assert cache.call("SET", f"more{n}", PAGE * (n % 5), "EX", 3600) == b"OK"
+        assert 0.97 * LIMIT < cache.used <= LIMIT
+
+
+def test_by_default_nothing_is_evicted():
+    cache = Cache()
+    refused = cache.fill("page", 2 * FIT, "EX", 3600, database=1)
+    assert refused > 0.9 * FIT
+    assert cache.left("page", 1) == 2 * FIT - refused
+
+
+@pytest.mark.parametrize("policy", [name for name in EVICTION_POLICIES if name.startswith("volatile")])
+def test_a_volatile_policy_spares_keys_without_a_ttl_and_refuses_once_only_those_are_left(policy):
+    cache = Cache(policy)
+    assert cache.fill("lasting", 500) + cache.fill("brief", 2 * FIT, "EX", 3600) == 0
+    assert cache.left("lasting") == 500
+    refused = cache.fill("more", FIT)
+    assert 400 < refused < 500
+    assert (cache.left("lasting"), cache.left("more"), cache.left("brief")) == (500, FIT - refused, 0)
+    assert cache.call("DEL", *(f"more{n}" for n in range(10))) == 10
+    assert cache.call("SET", "again", PAGE) == b"OK"
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru"])
+@pytest.mark.parametrize("way", ["python", "redis"])
+def test_lru_keeps_what_is_read(policy, way):
+    cache = Cache(policy)
+    for prefix in ("hot", "cold"):
+        cache.fill(prefix, 100, "EX", 3600)
+    for turn in range(15):
+        cache.fill(f"page{turn}:", 200, "EX", 3600)
+        for key in (b"hot%d" % n for n in range(100)):
+            assert (cache.machine.get(key) if way == "python" else cache.call("GET", key)) == PAGE
+    assert cache.left("cold") == 0
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lfu", "volatile-lfu"])
+def test_lfu_keeps_what_was_read_often_through_a_flood_of_new_keys(policy):
+    cache = Cache(policy)
+    for prefix in ("hot", "cold"):
+        cache.fill(prefix, 100, "EX", 3600)
+    for _ in range(100):
+        cache.machine.get_many([b"hot%d" % n for n in range(100)])
+    cache.fill("page", 3 * FIT, "EX", 3600)
+    assert (cache.left("hot"), cache.left("cold")) == (100, 0)
+
+
+def test_volatile_ttl_evicts_what_expires_first():
+    cache = Cache("volatile-ttl")
+    cache.fill("late", 300, "EX", 7200)
+    cache.fill("soon", 3 * FIT, "EX", 3600)
+    assert cache.left("late") == 300
+
+
+def test_a_random_policy_takes_old_and_new_keys_alike():
+    cache = Cache("allkeys-random")
+    cache.fill("old", FIT)
+    cache.fill("new", FIT)
+    assert 0.25 * FIT < cache.left("old") < 0.5 * FIT  # each survives FIT draws: 1 / e
+
+
+@pytest.mark.parametrize(
+    ("policy", "databases", "evicted"),
+    [
+        ("noeviction", (1,), {1}),
+        ("noeviction", (0, 1), {1}),
+        ("allkeys-lru", (1,), {1}),
+        ("allkeys-lru", (0, 1), {0, 1}),
+        ("allkeys-lru", (), {0, 1, 2}),
+    ],
+)
+def test_only_the_chosen_databases_are_evicted_and_database_0_only_by_a_policy(policy, databases, evicted):
+    cache = Cache(policy, databases)
+    for database in range(3):
+        cache.fill("old", 100, database=database)
+    assert cache.fill("page", 3 * FIT, database=1) == 0
+    assert [cache.left("old", one) for one in range(3)] == [0 if one in evicted else 100 for one in range(3)]
+
+
+def test_the_cache_makes_room_for_a_transaction_in_another_database():
+    cache = Cache(databases=(1,))
+    cache.fill("page", 2 * FIT, database=1)
+    request = transaction.encode(0, 0, {}, [], {b"flag%d" % n: (PAGE, 0) for n in range(300)})
+    assert transaction.decode(cache.host.propose(request, cache.now_ms))[0] == transaction.DONE
+    assert cache.left("flag") == 300
+    assert cache.used <= LIMIT
+
+
+@pytest.mark.parametrize("policy", EVICTION_POLICIES[1:])
+def test_limits_schedules_and_the_groups_own_database_are_never_evicted(policy):
+    cache = Cache(policy)
+    cache.fill("tenure:limit:", 300, "EX", 600)
+    cache.fill("tenure:schedule:", 30)
+    cache.host.propose(transaction.encode(16, 0, {}, [], {b"table": (PAGE, 600_000)}), cache.now_ms)
+    assert cache.fill("a", FIT, "EX", 3600) + cache.fill("z", FIT, "EX", 3600) == 0
+    assert (cache.left("tenure:"), cache.left("table", 16)) == (330, 1)
+
+
+def test_what_a_snapshot_keeps_does_not_empty_the_cache():
+    cache = Cache("allkeys-lru")
+    cache.fill("old", 2 * FIT)
+    snapshot = cache.machine.hold()
+    assert cache.fill("new", 2 * FIT) == 0
+    assert cache.left("new") > 0.95 * FIT
+    assert cache.used > 1.9 * LIMIT
+    del snapshot
+    assert cache.fill("last", 10) == 0
+    assert cache.used <= LIMIT
+
+
+def test_the_counted_memory_is_the_memory_in_use_after_changes_of_every_kind():
+    cache, rng = Cache("allkeys-lru", limit=None), random.Random(1)
+    cache.call("SET", "first", 1)
+    cache.host.own_reads()
+    fixed = cache.used - evictable_bytes_of(cache.machine)
+    for turn in range(3000):
+        n, names = rng.randrange(3), [str(rng.randrange(300)) for _ in range(rng.choice([1, 40]))]
+        value = b"v" * rng.choice([1, 100, 3000])
+        pairs = [word for name in names for word in (name, value)]
+        often = [
+            ("SET", f"s{names[0]}", value, "EX", 3600),
+            ("APPEND", f"s{names[0]}", value),
+            ("HSET", f"h{n}", *pairs),
+            ("HEXPIRE", f"h{n}", rng.choice([1, 3600]), "FIELDS", len(names), *names),
+            ("HDEL", f"h{n}", *names),
+            ("ZADD", f"z{n}", *(word for name in names for word in (rng.randrange(9), name))),
+            ("ZREM", f"z{n}", *names),
+            ("RPUSH", f"l{n}", *names),
+            ("LPOP", f"l{n}", 30),
+            ("XADD", f"x{n}", "MAXLEN", 90, "*", "f", value),
+        ]
+        kind = rng.choice("hzlx")
+        rarely = [("DEL", f"{kind}{n}"), ("RENAME", f"{kind}{n}", f"{kind}0"), ("MOVE", f"{kind}{n}", 1)]
+        rarely += [("COPY", f"z{n}", "z1", "REPLACE"), ("SWAPDB", 0, 1), ("FLUSHDB",), ("EXPIRE", f"{kind}{n}", 99)]
+        cache.now_ms += 10
+        cache.call(*rng.choice(rarely if rng.random() < 0.02 else often))
+        if turn % 100 == 0:
+            for _ in range(20):
+                cache.host.commit()  # frees dropped trees in steps
+            cache.host.own_reads()
+            assert cache.used - evictable_bytes_of(cache.machine) == fixed
+
+
+def test_a_lower_limit_is_reached_in_steps_while_writes_go_on():
+    cache = Cache("allkeys-lru", limit=None)
+    for turn in range(20):
+        cache.call("MSET", *(word for n in range(1000) for word in (f"{turn}:{n}", "v" * 100)))
+    assert cache.call("TENURE.CONFIG", "maxmemory", "200kb") == b"OK"
+    assert cache.machine.count() > 18_000
+    assert cache.call("SET", "new", 1) == b"OK"
+    cache.host.collect(cache.now_ms)
+    assert 190 << 10 < cache.used <= 200 << 10
+
+
+def test_a_changed_setting_outlasts_leaders_until_the_members_are_started_with_another():
+    cache = Cache()
+    assert cache.call("TENURE.CONFIG", "maxmemory-policy", "allkeys-lru", "maxmemory", "512kb") == b"OK"
+    cache.start_with("noeviction")
+    assert cache.fill("page", FIT) == 0
+    assert memory_of(cache.machine)[1] == 512 << 10
+    cache.start_with("volatile-lru")
+    cache.host.collect(cache.now_ms)
+    cache.start_with("noeviction")
+    assert cache.fill("other", 100) > 80
+    assert memory_of(cache.machine)[1] == 512 << 10
+
+
+def test_a_change_that_is_lost_with_its_leader_evicts_nothing():
+    cache = Cache()
+    cache.host.evaluate(encode((b"TENURE.CONFIG", b"maxmemory-policy", b"allkeys-lru")), cache.now_ms)
+    cache.host.lead()
+    assert cache.fill("page", 2 * FIT) > 0
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("maxmemory", "-1"),
+        ("maxmemory", "1tb"),
+        ("maxmemory", "9999999999999gb"),
+        ("maxmemory-policy", "lru"),
+        ("evictable-databases", "16"),
+        ("evictable-databases", "1,x"),
+        ("port", "1"),
+    ],
+)
+def test_one_invalid_setting_changes_none(words):
+    cache = Cache()
+    assert f"related to argument '{words[0]}'" in str(cache.call("TENURE.CONFIG", "maxmemory", "1kb", *words))
+    assert (cache.machine.version, memory_of(cache.machine)[1]) == (0, LIMIT)
+
+
+def test_a_marked_database_is_evicted_once_there_is_a_limit_and_until_the_list_is_set():
+    cache = Cache(limit=None)
+    assert "database 0" in str(cache.call("TENURE.EVICTABLE", 0))
+    assert cache.call("TENURE.EVICTABLE", 1) == cache.call("TENURE.EVICTABLE", 1) == b"OK"
+    assert cache.machine.version == 1
+    cache.start_with("noeviction")
+    assert cache.fill("page", 2 * FIT, database=1) == 0
+    assert cache.call("TENURE.CONFIG", "evictable-databases", "") == b"OK"
+    assert cache.fill("other", 100, database=1) > 80
+
+
+def test_a_store_without_a_host_evicts_nothing_whatever_its_state_says():
+    machine = KeyValueMachine()
+    host = HostByHand(machine)
+    host.propose(encode((b"TENURE.CONFIG", b"maxmemory-policy", b"allkeys-lru", b"maxmemory", b"1")))
+    assert host.propose(encode((b"SET", b"k", b"v"))) == b"+OK\r\n"
+    assert machine.get(b"k") == b"v"
+
+
+def test_idle_time_counts_from_the_last_read_or_write_but_not_from_an_inspection():
+    cache = Cache("allkeys-lru")
+    cache.call("HSET", "k", "f", "v")
+    for command, idle_s in (("TTL k", 7), ("EXISTS k", 14), ("TYPE k", 21), ("HGET k f", 0), ("HSET k f w", 0)):
+        cache.now_ms += 7000
+        cache.call(*command.split())
+        assert cache.call("OBJECT", "IDLETIME", "k") == idle_s
+    assert cache.call("RESTORE", "copy", 0, cache.call("DUMP", "k"), "IDLETIME", 500) == b"OK"
+    assert cache.call("OBJECT", "IDLETIME", "copy") == 500
+    assert cache.call("OBJECT", "IDLETIME", "none") is None
+    assert "An LFU maxmemory policy is not selected" in str(cache.call("OBJECT", "FREQ", "k"))
+
+
+def test_frequency_begins_at_five_grows_like_that_of_redis_and_loses_one_a_minute():
+    cache = Cache("allkeys-lfu")
+    cache.call("HSET", "hash", "a", 1, "b", 2)
+    cache.call("SET", "k", "v")
+    assert cache.call("OBJECT", "FREQ", "hash") == cache.call("OBJECT", "FREQ", "k") == 5
+    cache.machine.get(b"k")
+    assert cache.call("OBJECT", "FREQ", "k") == 6
+    for _ in range(1000):
+        cache.machine.get(b"k")
+    frequency = cache.call("OBJECT", "FREQ", "k")
+    assert frequency in (19, 20)
+    cache.now_ms += 180_000
+    assert cache.call("OBJECT", "FREQ", "k") == frequency - 3
+    assert "An LFU maxmemory policy is selected" in str(cache.call("OBJECT", "IDLETIME", "k"))
+
+
+def test_use_is_not_tracked_where_nothing_can_be_evicted():
+    cache = Cache(databases=(1,))
+    cache.call("SET", "k", "v")
+    cache.machine.get(b"k")
+    assert cache.host.own_reads() == []
+    assert "maxmemory-policy and evictable-databases" in str(cache.call("OBJECT", "IDLETIME", "k"))
+
+
+def test_the_reads_of_another_member_count_and_any_other_records_do_no_harm():
+    leader, follower, rng = Cache("allkeys-lfu"), Cache("allkeys-lfu"), random.Random(2)
+    for cache in (leader, follower):
+        cache.call("SET", "k", "v")
+    follower.machine.get(b"k")
+    leader.host.others_reads(follower.host.own_reads())
+    assert leader.call("OBJECT", "FREQ", "k") == 6
+    leader.host.others_reads([0, 1, 2**64 - 1, *(rng.getrandbits(64) for _ in range(50_000))])
+    assert leader.fill("page", 2 * FIT) == 0
+    assert leader.used <= LIMIT
