@@ -152,12 +152,17 @@ def move_tables(source: str, target: str, dynamodb: dict[str, Any], options: dic
     finish(report, "items", check=options["check"])
 
 
+drop_field_ttls_option = click.option(
+    "--drop-field-ttls", is_flag=True, help="Copy hashes whose fields have TTLs, without those TTLs."
+)
+
+
 @click.command("import")
 @copy_options
 @click.option(
     "--follow", is_flag=True, help="After the copy, keep applying the writes of SOURCE until you switch over."
 )
-@click.option("--drop-field-ttls", is_flag=True, help="Copy hashes whose fields have TTLs, without those TTLs.")
+@drop_field_ttls_option
 def import_(
     source: str,
     target: str,
@@ -197,7 +202,17 @@ def import_(
 
 @click.command("export")
 @copy_options
-def export(source: str, target: str, *, replace: bool, no_check: bool, allow_empty: bool, **dynamodb: Any) -> None:
+@drop_field_ttls_option
+def export(
+    source: str,
+    target: str,
+    *,
+    replace: bool,
+    no_check: bool,
+    allow_empty: bool,
+    drop_field_ttls: bool,
+    **dynamodb: Any,
+) -> None:
     """Copy the keys and functions of a cluster, or its DynamoDB tables, to another server, and compare them.
 
     SOURCE is the address of any member: redis://HOST:PORT or http://HOST:PORT. TARGET is redis://HOST:PORT, a dump file
@@ -206,6 +221,7 @@ def export(source: str, target: str, *, replace: bool, no_check: bool, allow_emp
     options = {"replace": replace, "check": not no_check, "allow_empty": allow_empty}
     if is_dynamodb(source, target, dynamodb):
         move_tables(source, target, dynamodb, options)
+    options["drop_field_ttls"] = drop_field_ttls
     if "://" not in target and not target.endswith((".rdb", ".gz")):
         raise click.UsageError("TARGET must be a URL like redis://HOST:PORT, or a file that ends in .rdb or .rdb.gz")
     with running() as progress:

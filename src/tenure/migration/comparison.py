@@ -23,7 +23,7 @@ from tenure.migration.report import MigrationError
 from tenure.migration.server import BATCH_KEYS
 from tenure.migration.target_watch import TargetWatch
 from tenure.migration.unfinished import CHECKPOINT
-from tenure.migration.values import Collection, size_bytes
+from tenure.migration.values import size_bytes
 from tenure.migration.written_keys import WrittenKeys
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class Comparison:
         self.suspects: set[Address] = set()
         self._source = source
         self._target = copier.target
-        self._drops_field_ttls = copier.drop_field_ttls
+        self._as_copied = copier.as_copied
         self._replay = replay
         self._ttls = ttls
         self._progress = progress
@@ -233,5 +233,4 @@ class Comparison:
     def _is_equal(self, expected: Entry | None, found: Entry | None) -> bool:
         if expected is None:
             return found is None or expiring(found)
-        has_field_ttls = isinstance(expected.value, Collection) and expected.value.has_field_ttls
-        return matches(expected, found) and (self._drops_field_ttls or not has_field_ttls)
+        return matches(self._as_copied(expected), found)

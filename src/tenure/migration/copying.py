@@ -26,16 +26,26 @@ from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT, COPYING, FINISH_IT, UNFINISHED
-from tenure.migration.values import Collection, Unsupported, label, now_ms, same_value, size_bytes
+from tenure.migration.values import (
+    Collection,
+    Unsupported,
+    field_expiries,
+    label,
+    now_ms,
+    same_value,
+    size_bytes,
+    with_field_dates,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from tenure.migration.report import Progress
-    from tenure.migration.values import Entry
+    from tenure.migration.values import Entry, Value
 
 TTL_TOLERANCE_MS = 2000
-FIELD_TTLS = "tenure has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
+FIELD_TTLS = "the target has no TTLs for hash fields; --drop-field-ttls copies such a hash without them"
+NEWER_FILE = "the file has TTLs of hash fields, so only Redis 7.4 or later and tenure load it; see --drop-field-ttls"
 AOF_BASE = f"this is only the base of an append-only log; {LOAD_THE_LOG}"
 REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
@@ -132,11 +142,18 @@ def finish_takeover(source: Server | DumpFile, target: Server, progress: Progres
 
 
 def copy_to_file(
-    source: str, path: Path, progress: Progress, *, replace: bool, check: bool, allow_empty: bool = False
+    source: str,
+    path: Path,
+    progress: Progress,
+    *,
+    replace: bool,
+    check: bool,
+    drop_field_ttls: bool = False,
+    allow_empty: bool = False,
 ) -> Report:
     """Write the contents of the server at the URL `source` to a dump file."""
     with connected(source) as server, new_file(path, replace=replace) as file, without_restart(server):
-        copier = Copier(server)
+        copier = Copier(server, drop_field_ttls=drop_field_ttls, target_is_original=True)
         report, written = copier.report, set()
         inspect_source(server, progress, report)
         if not allow_empty:
@@ -145,10 +162,14 @@ def copy_to_file(
         def entries() -> Iterator[Entry]:
             for entry in copier.supported(server.entries(progress, "copying")):
                 written.add((entry.database, entry.key))
-                yield entry if entry.expires_ms is None else entry._replace(expires_ms=server.date_ms(entry.expires_ms))
+                copier.has_written_field_ttls |= bool(field_expiries(entry.value))
+                expires_ms = None if entry.expires_ms is None else server.date_ms(entry.expires_ms)
+                yield entry._replace(value=with_field_dates(entry.value, server.date_ms), expires_ms=expires_ms)
 
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
+        if copier.has_written_field_ttls:
+            progress.note(NEWER_FILE)
         if check:
             dump = DumpFile(file, str(path), server.skew_ms)
             copier.compare(dump.entries(progress, "comparing"))
@@ -214,7 +235,28 @@ def batches(entries: Iterable[Entry]) -> Iterator[tuple[int, list[Entry]]]:
 
 def expiring(entry: Entry) -> bool:
     """Whether a key has expired, or may have by another machine's clock."""
-    return entry.expires_ms is not None and entry.expires_ms <= now_ms() + TTL_TOLERANCE_MS
+    if entry.expires_ms is not None and entry.expires_ms <= now_ms() + TTL_TOLERANCE_MS:
+        return True
+    value = entry.value
+    return isinstance(value, Collection) and 2 * len(expiring_fields(value)) == len(value.elements)
+
+
+def expiring_fields(value: Value) -> set[bytes]:
+    """The fields that have expired, or may have by another machine's clock."""
+    soon_ms = now_ms() + TTL_TOLERANCE_MS
+    return {name for name, date_ms in field_expiries(value).items() if date_ms <= soon_ms}
+
+
+def same_fields(one: Value, other: Value) -> bool:
+    """Whether two hashes have the same fields, values and TTLs. A field that is about to expire may be missing."""
+    if not (isinstance(one, Collection) and isinstance(other, Collection) and one.kind == other.kind):
+        return False
+    ours, theirs = dict(one.pairs()), dict(other.pairs())
+    return (ours.keys() ^ theirs.keys()) <= expiring_fields(one) | expiring_fields(other) and all(
+        ours[name] == theirs[name]
+        and abs(one.field_expiries.get(name, 0) - other.field_expiries.get(name, 0)) <= TTL_TOLERANCE_MS
+        for name in ours.keys() & theirs.keys()
+    )
 
 
 def matches(expected: Entry, found: Entry | None) -> bool:
@@ -222,7 +264,8 @@ def matches(expected: Entry, found: Entry | None) -> bool:
     if found is None:
         return expiring(expected)
     same_expiry = abs((expected.expires_ms or 0) - (found.expires_ms or 0)) <= TTL_TOLERANCE_MS
-    return same_expiry and same_value(expected.value, found.value)
+    same = same_fields if field_expiries(expected.value) or field_expiries(found.value) else same_value
+    return same_expiry and same(expected.value, found.value)
 
 
 def library_label(code: bytes) -> str:
@@ -240,7 +283,7 @@ class Census:
         """The same entries."""
         for entry in entries:
             value = entry.value
-            fields_expire = isinstance(value, Collection) and (value.has_field_ttls or not value.elements)
+            fields_expire = isinstance(value, Collection) and (bool(value.field_expiries) or not value.elements)
             self.lasting += entry.expires_ms is None and not fields_expire
             yield entry
 
@@ -253,7 +296,16 @@ class Copier:
     replace: bool = False
     drop_field_ttls: bool = False
     hold_ttls: bool = False
+    target_is_original: bool = False  # the entries were read from it, and it is only compared with
     report: Report = field(default_factory=Report)
+    has_written_field_ttls: bool = False
+
+    def as_copied(self, entry: Entry) -> Entry:
+        """The entry as the target should have it."""
+        value = entry.value
+        if self.drop_field_ttls and isinstance(value, Collection) and value.field_expiries:
+            return entry._replace(value=Collection(value.kind, value.elements))
+        return entry
 
     def supported(self, entries: Iterable[Entry]) -> Iterator[Entry]:
         """The entries that can be copied; the others are reported."""
@@ -268,12 +320,10 @@ class Copier:
                 self.report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; finish that import, and make a new dump"
             elif isinstance(value, Unsupported):
                 self._refuse(entry, value.reason)
-            elif isinstance(value, Collection) and value.has_field_ttls and not self.drop_field_ttls:
-                self._refuse(entry, FIELD_TTLS)
             elif not has_database(entry.database):
                 self._refuse(entry, f"{self.target.name} has no database {entry.database}")
             else:
-                yield entry
+                yield self.as_copied(entry)
 
     def write(self, entries: Iterable[Entry]) -> None:
         """Store entries in the target."""
@@ -287,7 +337,7 @@ class Copier:
                 elif reply.startswith(FATAL):
                     raise MigrationError(f"{self.target.name} refuses writes after {self.report.copied} keys: {reply}")
                 else:
-                    self._refuse(entry, reply)
+                    self._refuse(entry, FIELD_TTLS if "unknown command 'HPEXPIREAT'" in reply else reply)
             conflicts = list(self.differing(existing))
             self.report.copied += len(existing) - len(conflicts)
             for entry in conflicts:
@@ -298,9 +348,11 @@ class Copier:
         options = (b"ABSTTL", b"REPLACE") if self.replace else (b"ABSTTL",)
         sent, commands = [], []
         for entry in batch:
-            key, value, expires_ms = entry.key, entry.value, self._expiry(entry)
+            key, value, expires_ms = entry.key, with_field_dates(entry.value, self.target.date_ms), self._expiry(entry)
             assert not isinstance(value, Unsupported)
-            if not isinstance(value, bytes) and size_bytes(value) > PART_BYTES:
+            self.has_written_field_ttls |= bool(field_expiries(value))
+            needs_commands = field_expiries(value) and self.target.version < (7, 4)  # Valkey has another encoding
+            if not isinstance(value, bytes) and (needs_commands or size_bytes(value) > PART_BYTES):
                 arguments = (self.target, database, key, value, expires_ms)
                 yield entry, retrying(functools.partial(write_in_parts, *arguments, replace=self.replace))
                 continue
@@ -345,6 +397,8 @@ class Copier:
         """The entries that the target lacks, or has with another value or TTL."""
         for database, batch in batches(entries):
             found = self.target.read(database, [entry.key for entry in batch])
+            if self.target_is_original:
+                found = (one and self.as_copied(one) for one in found)
             yield from (entry for entry, other in zip(batch, found, strict=True) if not matches(entry, other))
 
     def compare(self, entries: Iterable[Entry]) -> None:

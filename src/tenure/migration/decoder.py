@@ -195,7 +195,8 @@ def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) 
     for field, content, expires_ms in fields:
         if not 0 < expires_ms <= now:
             value.elements += field, content
-            value.has_field_ttls |= expires_ms > 0
+            if expires_ms > 0:
+                value.field_expiries[field] = expires_ms - decoder.skew_ms
     return value
 
 

@@ -1,4 +1,7 @@
-"""Encodes values in version 10 of RDB, which tenure, Redis since 7.0 and every Valkey read."""
+"""Encodes values in version 10 of RDB, which tenure, Redis since 7.0 and every Valkey read.
+
+Only a hash with field TTLs needs a later type, which tenure and Redis since 7.4 read.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import struct
 
 from tenure.migration.values import Collection, ConsumerGroup, Stream
 
-STRING, STREAM = b"\x00", b"\x13"
+STRING, STREAM, EXPIRING_HASH = b"\x00", b"\x13", b"\x18"
 COLLECTIONS = {"list": b"\x01", "set": b"\x02", "hash": b"\x04", "zset": b"\x05"}
 MILLISECONDS = struct.Struct("<q")
 
@@ -31,6 +34,8 @@ def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
         return STRING, string(value)
     if isinstance(value, Stream):
         return STREAM, encode_stream(value)
+    if value.field_expiries:
+        return EXPIRING_HASH, encode_expiring_hash(value)
     if value.kind == "zset":
         parts = [string(member) + struct.pack("<d", float(score)) for member, score in value.pairs()]
     elif value.kind == "hash":
@@ -43,6 +48,14 @@ def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
 def counted(parts: list[bytes]) -> bytes:
     """The number of parts, followed by the parts."""
     return length(len(parts)) + b"".join(parts)
+
+
+def encode_expiring_hash(value: Collection) -> bytes:
+    """The earliest expiry, and before each field its own, counted from just before that; 0 without a TTL."""
+    dates = value.field_expiries
+    base_ms = min(dates.values()) - 1
+    parts = [length(dates.get(field, base_ms) - base_ms) + string(field) + string(one) for field, one in value.pairs()]
+    return MILLISECONDS.pack(base_ms + 1) + counted(parts)
 
 
 def encode_stream(stream: Stream) -> bytes:

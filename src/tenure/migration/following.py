@@ -191,7 +191,8 @@ class Follower:
         self._progress.note(f"first copy: {report.copied} keys copied, {len(report.refused)} not copied")
         for name, reason in itertools.islice(report.refused.items(), 10):
             self._progress.note(f"not copied: {name}: {reason}")
-        return Replay(target, checkpoint, self._progress, exact=not report.refused)
+        exact = not report.refused and not self._copier.has_written_field_ttls  # see `held_ttls`
+        return Replay(target, checkpoint, self._progress, exact=exact)
 
     # -------------------------------------------------------------------------------------------------------- following
 

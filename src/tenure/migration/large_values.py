@@ -1,4 +1,4 @@
-"""Writes a collection that is too large for one command.
+"""Writes a collection that is too large for one command, or whose field TTLs the target cannot restore.
 
 It is built in parts under a temporary name and then renamed, so clients never see half of it.
 """
@@ -15,7 +15,7 @@ from tenure._redis.encodings.rdb import sealed
 from tenure.migration.connection import ErrorReply
 from tenure.migration.encoder import encode
 from tenure.migration.parts import in_parts
-from tenure.migration.values import Collection, Stream
+from tenure.migration.values import Collection, Stream, field_expiries
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -56,7 +56,7 @@ def write_in_parts(
     else:
         expire = [(b"PEXPIREAT", temporary, b"%d" % expires_ms)] if expires_ms else []
         replies = target.run_once(database, [*expire, (b"RENAME" if replace else b"RENAMENX", temporary, key)])
-        has_expired = expires_ms and replies[-1] == "ERR no such key"
+        has_expired = (expires_ms or field_expiries(value)) and replies[-1] == "ERR no such key"
         error = None if has_expired else BUSY_KEY if replies[-1] == 0 else first_error(replies)
     target.run_once(database, [(b"DEL", temporary)])
     return error
@@ -87,6 +87,8 @@ def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
         elements = value.pairs() if value.kind == "hash" else zip(value.elements)
     for part in in_parts(elements, command_bytes):
         yield [ADD[value.kind], key, *(argument for element in part for argument in element)]
+    for field, date_ms in value.field_expiries.items():
+        yield b"HPEXPIREAT", key, b"%d" % date_ms, b"FIELDS", b"1", field
 
 
 def stream_commands(key: bytes, stream: Stream) -> Iterator[Command]:

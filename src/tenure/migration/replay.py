@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure.migration.connection import ErrorReply, Interrupted, retrying
 from tenure.migration.copying import FATAL, TTL_TOLERANCE_MS
-from tenure.migration.held_ttls import holding, released
+from tenure.migration.held_ttls import holding, released, sets_field_ttls
 from tenure.migration.large_values import command_bytes, first_error, oversized
 from tenure.migration.parts import by_database
 from tenure.migration.report import MigrationError
@@ -131,6 +131,7 @@ class Replay:
                 elif sent_bytes(command) > MAX_COMMAND_BYTES:
                     self._skip(name, f"it has more than {MAX_COMMAND_BYTES >> 20} MiB")
                 else:
+                    self.exact = self.exact and not sets_field_ttls(command)
                     position = Checkpoint(self._replication_id, offset, self._database)
                     self._writes.append(Write(holding(for_clients(command), self._skew_ms), position))
             if not self._in_transaction:

@@ -15,12 +15,7 @@ STRATEGIES = (b"MAXLEN", b"MINID")
 
 def for_clients(command: Command) -> Command:
     """A replicated command in a form that a server accepts from a client, with the same effect."""
-    name = command[0].upper()
-    if name in (b"XADD", b"XTRIM"):
-        return without_limit(command)
-    if name == b"HSETEX" and [one.upper() for one in command[2:4]] == [b"KEEPTTL", b"FIELDS"]:
-        return [b"HSET", command[1], *command[5:]]  # HINCRBYFLOAT in Redis 8; the target's fields have no TTLs to keep
-    return command
+    return without_limit(command) if command[0].upper() in (b"XADD", b"XTRIM") else command
 
 
 def without_limit(command: Command) -> Command:

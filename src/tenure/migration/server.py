@@ -106,9 +106,14 @@ class Server:
         return dict(re.findall(r"^(\w+):(.*)\r$", self.call(b"INFO", section).decode(errors="replace"), re.MULTILINE))
 
     @functools.cached_property
+    def version(self) -> tuple[int, ...]:
+        """The version of Redis that the server is, or is compatible with."""
+        return tuple(map(int, re.findall(r"\d+", self.info(b"server").get("redis_version", "7"))))
+
+    @property
     def major_version(self) -> int:
-        """The major version of Redis that the server is, or is compatible with."""
-        return int(self.info(b"server").get("redis_version", "7").partition(".")[0])
+        """The first number of `version`."""
+        return self.version[0]
 
     @functools.cached_property
     def is_tenure(self) -> bool:

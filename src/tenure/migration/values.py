@@ -6,12 +6,13 @@ import itertools
 import struct
 import time
 from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from tenure._redis.encodings.listpacks import elements_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 StreamId = tuple[int, int]
 Kind = Literal["list", "set", "hash", "zset"]
@@ -27,11 +28,12 @@ class Collection:
     """A list, set, hash or sorted set.
 
     In the elements of a hash, fields and values alternate. So do members and scores (as text) in a sorted set.
+    `field_expiries` has the fields with a TTL, and when they expire in Unix time by this machine's clock.
     """
 
     kind: Kind
     elements: list[bytes]
-    has_field_ttls: bool = False
+    field_expiries: dict[bytes, int] = dataclass_field(default_factory=dict)
 
     def pairs(self) -> Iterator[tuple[bytes, bytes]]:
         """The fields with their values, or the members with their scores."""
@@ -118,6 +120,19 @@ def size_bytes(value: Value) -> int:
     if isinstance(value, Stream):
         return sum(len(listpack) for _, listpack in value.nodes) + 256 * value.length
     return len(value) if isinstance(value, bytes) else 0
+
+
+def field_expiries(value: Value) -> dict[bytes, int]:
+    """When the fields of a value expire; nothing unless it is a hash."""
+    return value.field_expiries if isinstance(value, Collection) else {}
+
+
+def with_field_dates(value: Value, convert: Callable[[int], int]) -> Value:
+    """The value with the expiries of its fields by another clock."""
+    if not isinstance(value, Collection) or not value.field_expiries:
+        return value
+    dates = {field: convert(date_ms) for field, date_ms in value.field_expiries.items()}
+    return Collection(value.kind, value.elements, dates)
 
 
 def same_value(one: Value, other: Value) -> bool:

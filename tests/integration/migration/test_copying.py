@@ -187,14 +187,16 @@ def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, program, mo
     if source.knows("HEXPIRE"):
         source("HSET hash f v")
         source("HEXPIRE hash 1000 FIELDS 1 f")
-        expected.refused["b'hash'"] = copying.FIELD_TTLS
+        expected.copied += 1
     for module in (copying, decoder, server):
         monkeypatch.setattr(module, "now_ms", lambda: now_ms() + 86_400_000)
     for origin in (source.url, saved(source)):
         member("FLUSHALL")
         assert copy(origin, member) == expected
         assert 900 < member("TTL session") < 1100
-    assert copying.copy_to_file(member.url, tmp_path / "dump.rdb", Notes(), replace=False, check=True) == Report(1)
+        assert expected.copied == 1 or 900 < member("HTTL hash FIELDS 1 f")[0] < 1100
+    options = {"replace": False, "check": True, "drop_field_ttls": True}
+    assert copying.copy_to_file(member.url, tmp_path / "dump.rdb", Notes(), **options) == expected
     assert 900 < start("redis-server", "--dir", str(tmp_path))("TTL session") < 1100
 
 
@@ -307,10 +309,7 @@ def test_what_only_newer_servers_have_is_refused_by_name(start, member, program,
     source = start(program)
     if not source.knows("HEXPIRE"):
         pytest.skip("this server has nothing that tenure lacks")
-    for key, value in (("small", "v"), ("large", "v" * 100), ("persisted", "v")):
-        source("HSET", key, "lasting", value, "expiring", value)
-        source(f"HEXPIRE {key} 7200 FIELDS 1 expiring")
-    source("HPERSIST persisted FIELDS 1 expiring")
+    source("SET plain 1")
     lacking = {}
     for line, reason in (
         ("VADD v VALUES 2 1 1 e", "module type vectorset"),
@@ -330,10 +329,8 @@ def test_what_only_newer_servers_have_is_refused_by_name(start, member, program,
         member("DEL scratch")
     origin = source.url if way == "server" else saved(source)
     refused = copy(origin, member).refused
-    expected = lacking | dict.fromkeys(["b'small'", "b'large'"], "--drop-field-ttls")
-    assert refused.keys() == expected.keys()
-    assert all(reason in refused[key] for key, reason in expected.items())
-    assert copy(origin, member, drop_field_ttls=True).refused.keys() == lacking.keys()
+    assert refused.keys() == lacking.keys()
+    assert all(reason in refused[key] for key, reason in lacking.items())
     source("DEL v a")
     assert_equal(source, member)
 

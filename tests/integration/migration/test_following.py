@@ -298,8 +298,9 @@ def test_newer_commands_and_field_ttls(start, member, program):
     source("HSETEX early EX 7200 FIELDS 1 f v")
     lines = ["MSETEX 2 a 1 b 2 EX 7200", "SET a 3 IFEQ 1", "HSET late f v", "HEXPIRE late 7200 FIELDS 1 f"]
     report = follow(source, member, lambda: list(map(source, lines)))
-    assert (sorted(report.refused), report.different) == (["b'early'", "b'late'"], [])
-    source("DEL early late")
+    assert (report.refused, report.different) == ({}, [])
+    for key in ("early", "late"):
+        assert member(f"HPEXPIRETIME {key} FIELDS 1 f") == source(f"HPEXPIRETIME {key} FIELDS 1 f") != [-1]
     assert_equal(source, member)
 
 

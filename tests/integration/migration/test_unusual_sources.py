@@ -78,7 +78,9 @@ def test_field_ttls_of_a_release_candidate_are_read(start, member, program, tmp_
     )
     small = encoder.string(struct.pack("<IH", len(elements) + 7, 9) + elements + b"\xff")
     file = dump_of(tmp_path, 12, record(22, b"large", b"\x03" + large), record(23, b"small", small))
-    assert copy(file, member, drop_field_ttls=True) == Report(2)
+    assert copy(file, member) == Report(2)
+    for key in ("large", "small"):
+        assert member(f"HPEXPIRETIME {key} FIELDS 2 lasts ends") == [-1, fields[1][1]]
     assert sorted(member("HKEYS large")) == sorted(member("HKEYS small")) == [b"ends", b"lasts"]
     if program is not None:
         if not start(program).knows("ARINSERT"):
