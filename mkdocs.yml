@@ -121,3 +121,4 @@ nav:
           - internals/design/0018-a-good-guest.md
           - internals/design/0019-grants.md
           - internals/design/0020-postgresql.md
+          - internals/design/0021-eviction.md

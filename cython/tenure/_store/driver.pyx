@@ -29,7 +29,7 @@ from tenure._store.effects cimport effects_check, end_of, move_date
 from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
 from tenure._store.journal cimport journal_restart
 from tenure._store.machine cimport KeyValueMachine, journal_of
-from tenure._store.node cimport BY_KEY, Item, Key, item_key
+from tenure._store.node cimport BY_KEY, Item, Key, field_ends_of, item_key
 from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.reading cimport View, is_ours, key_of
 from tenure._store.space cimport space_place, space_ready, space_take
@@ -85,6 +85,19 @@ cdef list touched_among(const char* effects, size_t size, tuple prefixes):
 def touched_by(bytes entry not None, tuple prefixes not None) -> list:
     """The prefixes below which an entry changes keys."""
     return touched_among(<const char*>entry + 1, len(entry) - 1, prefixes) if entry else []
+
+
+cdef bint has_ttl_in(const Store* store, uint32_t keyspace, Key prefix) noexcept nogil:
+    cdef Cursor c
+    cdef const Item* item
+    cursor_seek(&c, store.versions.base, store.versions.head.databases[keyspace].keys, prefix)
+    while True:
+        item = cursor_item(&c)
+        if item == NULL or not begins_with(item_key(item, BY_KEY), prefix):
+            return False
+        if end_of(item):
+            return True
+        cursor_next(&c)
 
 
 cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexcept:
@@ -270,16 +283,7 @@ cdef class Driver:
         return self.store.space.in_use
 
     def has_ttl_below(self, bytes prefix not None) -> bool:
-        """Whether a key of database 0 below `prefix` has a TTL."""
-        cdef Cursor c
+        """Whether a key of database 0 below `prefix` has a TTL, or a field with one."""
         cdef Key first
-        cdef const Item* item
         key_of(prefix, &first)
-        cursor_seek(&c, self.store.versions.base, self.store.versions.head.databases[0].keys, first)
-        while True:
-            item = cursor_item(&c)
-            if item == NULL or not begins_with(item_key(item, BY_KEY), first):
-                return False
-            if end_of(item):
-                return True
-            cursor_next(&c)
+        return has_ttl_in(self.store, 0, first) or has_ttl_in(self.store, field_ends_of(0), first)

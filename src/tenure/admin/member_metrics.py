@@ -57,6 +57,7 @@ DISK = {
 }
 STORE = {
     "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
+    "evictable_bytes": "about how much of that memory eviction could free",
     "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
 }
 FENCES = {
@@ -82,6 +83,7 @@ REDIS = {
     "keys_found": "keys that Redis reads found",
     "keys_absent": "keys that Redis reads did not find",
     "expired_keys": "expired keys that this member removed as the leader",
+    "evicted_keys": "keys that this member evicted as the leader",
     "error_replies": "errors sent to Redis clients",
     "input_bytes": "bytes received from Redis clients",
     "output_bytes": "bytes sent to Redis clients",

@@ -108,7 +108,7 @@ class MemberReport:
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
         found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
-            found["store"] = {"used_bytes": use.used_bytes, "limit_bytes": use.limit_bytes}
+            found["store"] = {name: getattr(use, name) for name in STORE}
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
             found["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store

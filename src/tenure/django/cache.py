@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["TenureCache"]
 
-OPTIONS = ("database", "max_age", "timeout", "serializer")
+OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer")
 PICKLED = pickle.PROTO[0]
 
 
@@ -61,10 +61,17 @@ class TenureCache(BaseCache):
             raise ImproperlyConfigured(str(error)) from None
         self._serializer = serializer() if callable(serializer) else serializer
         self._location = location or None
+        self._is_evictable = bool(options.get("evictable", True))
 
     @cached_property
     def _data(self) -> Database:
         return Database(store_of(self._location)._backend, self.database, self._timeout_s)
+
+    def _growing(self) -> Database:
+        """Return the database for a write that adds keys."""
+        if self._is_evictable:
+            self._data.allow_eviction()
+        return self._data
 
     def _key(self, key: object, version: int | None) -> bytes:
         return commands.key_bytes(self.make_and_validate_key(key, version=version))
@@ -114,12 +121,12 @@ class TenureCache(BaseCache):
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._data.ttl_ms(name) is None
-        return bool(self._data.write(b"SET", name, data, b"NX", *ttl))
+        return bool(self._growing().write(b"SET", name, data, b"NX", *ttl))
 
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         """See `BaseCache`."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
-        self._data.write(*((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
+        self._growing().write(*((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -130,7 +137,7 @@ class TenureCache(BaseCache):
         if pairs and seconds == 0:
             self._data.write(b"DEL", *pairs)
         elif pairs:
-            self._data.set_many(pairs, (seconds or 0) * 1000)
+            self._growing().set_many(pairs, (seconds or 0) * 1000)
         return []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:

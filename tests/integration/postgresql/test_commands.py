@@ -127,3 +127,20 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
         visit(store)
     output("backup", next(files), "--url", tmp_path / "last")
     assert tokens == sorted(set(tokens))
+
+
+def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(place, tmp_path):
+    redis = pytest.importorskip("redis")
+    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0") as store:
+        with redis.Redis.from_url(f"redis://{store.engine.redis_address}") as client:
+            client.config_set("maxmemory", "2mb", "maxmemory-policy", "allkeys-lru")
+            client.hset("flags/hash", "field", "value")
+            client.hexpire("flags/hash", 1000, "field")
+        output("backup", tmp_path / "file", "--url", tmp_path / "data")
+    output("restore", tmp_path / "file", place.url())
+    store = place.open()
+    for number in range(50):
+        store[f"key/{number}"] = bytes(100_000)
+    assert len(list(store.keys("key/"))) == 50
+    assert 800 < store._backend.query([b"HTTL", b"flags/hash", b"FIELDS", b"1", b"field"], None)[0] <= 1000
+    assert store._backend.instance.copy.driver.has_ttl_below(b"flags/")
