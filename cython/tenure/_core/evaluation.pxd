@@ -58,7 +58,7 @@ cdef struct Evaluation:
     void (*allow_eviction)(void* self, uint32_t policy, uint32_t databases) noexcept nogil
     # On any member: whether it records which keys are read, to choose what to evict.
     bint (*records_reads)(const void* self) noexcept nogil
-    # On any member, at each tick: how many records of reads are new, for the other members. They are valid until the next call
+    # On any member, every 50 ms: how many records of reads are new, for the other members. They are valid until the next call
     # of the machine.
     size_t (*own_reads)(void* self, const uint64_t** records) noexcept nogil
     # Records that another member has sent. They may be anything.

@@ -67,6 +67,7 @@ cdef enum:
     MAX_EPOLL = 64
     APPLY_NS = 1000000
     CHECK_NS = 1000000000
+    SHARE_READS_NS = 50000000   # each frame wakes a peer, which costs more than the reads in it
     REST_TICKS = 15             # longer than the usual heartbeat interval, far below an election timeout
 
 
@@ -170,7 +171,8 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         transfer_tick(m, now_ns, monotonic_ns)
         snapshots_tick(m, monotonic_ns)
         divergence_tick(m, monotonic_ns)
-        share_reads(m)
+        if monotonic_ns % SHARE_READS_NS < count * host.config.tick_ns:     # these ticks have begun a period
+            share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
     if r.evaluator != NULL:

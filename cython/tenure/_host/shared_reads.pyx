@@ -8,7 +8,7 @@ from tenure._net.transport cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:
-    SAMPLED_READS = 256         # of one tick
+    SAMPLED_READS = 256         # of one call
     LONGEST_REST_NS = 50000000  # readers cannot wake a loop that has nothing else to do
 
 

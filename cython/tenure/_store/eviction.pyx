@@ -246,4 +246,4 @@ cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:
         uses_set_clock(&s.uses, max(now_ms, <int64_t>s.versions.head.time_ms))
         read_log_drain(s.reads, take_read, &s.unshared_reads)
         uses_read(&s.uses, s.unshared_reads.data + before, s.unshared_reads.size - before)
-        s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)     # the host takes them at each tick
+        s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)     # the host takes them often

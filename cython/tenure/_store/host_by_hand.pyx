@@ -66,7 +66,7 @@ cdef class HostByHand:
         self.machine.evaluation.allow_eviction(self.machine.self, policy, databases)
 
     def own_reads(self) -> list:
-        """What a host does at each tick. Returns the records that it would send to the other members."""
+        """What a host does every 50 ms. Returns the records that it would send to the other members."""
         cdef const uint64_t* records = NULL
         cdef size_t count = self.machine.evaluation.own_reads(self.machine.self, &records)
         return [records[i] for i in range(count)]

@@ -62,7 +62,7 @@ cdef struct Store:
     uint64_t max_bytes          # the limit in force; see `store_is_full`
     Eviction eviction           # in force
     bint makes_room             # when eviction last ran, it met the limit or had keys left
-    uint64_t evictable_bytes    # as of the last tick; a statistic that any thread reads
+    uint64_t evictable_bytes    # as of the last `own_reads`; a statistic that any thread reads
     ReadLog* reads              # of this process
     Vec[uint64_t] unshared_reads    # its records that the other members have not been sent
     uint64_t term               # in which this member evaluates; 0 = it does not
