@@ -199,7 +199,7 @@ def stopped_reader(folder: Path) -> None:
     store: Any = tenure.open(folder / "stopped", shared=True)
     with store:
         fill(store)
-        exporter = store._backend.link()._holder._exporter
+        exporter = store._backend.link()._holder.tenant.exporter
         sizes, before_ms = [shared_mib()], store.engine.status().counters["longest_pass_ns"] / 1e6
         with other_process(folder / "stopped", reads=True) as pid:
             for _ in range(100):  # until it was stopped under a pin

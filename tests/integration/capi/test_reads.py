@@ -351,7 +351,7 @@ def test_a_read_makes_no_system_call(guest, holder, tmp_path, max_age):
 def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest, holding, tmp_path):
     """The reading process is stopped in mid-copy, and the holder reuses the memory of its value."""
     size = 4 << 20
-    exporter = holding._backend.link()._holder._exporter
+    exporter = holding._backend.link()._holder.tenant.exporter
     numbers = iter(range(1, 10_000))
     count(holding, [next(numbers)], size)
     with worker_with(guest, tmp_path) as worker:

@@ -273,6 +273,7 @@ def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypat
     monkeypatch.setattr("tenure._api.services.limit_refusals.MAX_POSTED", 0)
 
     class Idle:
+        is_polled = False
         attach = view = check = lambda self: None
 
     def outcomes(call, limit, cost, others, unconfirmed, left_s, age_s):

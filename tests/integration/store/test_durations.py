@@ -33,6 +33,7 @@ ONLY_NUMBERS = re.compile(
         sim\..*                              # simulated time, and budgets of processor time
         | engine\.protocol\..*               # what other engines implement: they get seconds
         | config\.Config\.__init__           # the fields are read as numbers; a test below gives it timedeltas
+        | django\.cache\..*                  # Django's interface, whose callers give seconds
         | Feed\.refresh(_async)?             # for the store's own writes
         | (coordinator\.)?Snapshot\.__init__ # reports an age
         | (.*\.)?(Decision|Run|LastRun|LockOwner)\.__init__
