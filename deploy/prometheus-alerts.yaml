@@ -89,7 +89,7 @@ groups:
           summary: The leader has changed more than five times in a quarter of an hour.
           description: The admin page has the cause of each lapse of the lease.
       - alert: TenureStoreNearlyFull
-        expr: max by (job) (tenure_store_used_bytes / tenure_store_limit_bytes) > 0.9
+        expr: max by (job) ((tenure_store_used_bytes - tenure_store_evictable_bytes) / tenure_store_limit_bytes) > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -97,7 +97,7 @@ class Database:
     # ---------------------------------------------------------------------------------------------------------- writes
 
     def allow_eviction(self) -> None:
-        """Tell the group that this database is a cache. A process does that once, or until a leader knows the command."""
+        """Tell the group that this database is a cache: once in a process, or until a leader knows the command."""
         due = allowing_at.setdefault(self._backend, {})
         if due.get(self._number, 0) <= now_s():
             try:

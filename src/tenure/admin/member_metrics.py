@@ -14,7 +14,7 @@ from tenure.engine.protocol import State
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-__all__ = ["member_metrics"]
+__all__ = ["STORE", "member_metrics"]
 
 LOG = {
     "term": "the current term",

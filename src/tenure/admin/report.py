@@ -20,7 +20,7 @@ from tenure._version import __version__
 from tenure.admin.contents import inspect_member
 from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
-from tenure.admin.member_metrics import member_metrics
+from tenure.admin.member_metrics import STORE, member_metrics
 from tenure.admin.sentences import LAPSE_REASONS
 from tenure.engine._runtime.full_store import fullest
 from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes

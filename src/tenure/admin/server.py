@@ -19,6 +19,7 @@ import json
 import logging
 import os
 import socket
+import sys
 import threading
 import time
 from functools import partial
@@ -258,8 +259,9 @@ class BoundedServer(ThreadingHTTPServer):
             old.cancel()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore clients that have disconnected."""
-        logger.debug("a request from %s failed", client_address)
+        """Ignore clients that have disconnected. Any other error is a fault of the member, and is logged."""
+        level = logging.DEBUG if isinstance(sys.exception(), OSError) else logging.ERROR
+        logger.log(level, "a request from %s failed", client_address, exc_info=sys.exception())
 
 
 def hang_up(request: socket.socket) -> None:

@@ -90,6 +90,11 @@ tests:
       - { series: 'tenure_store_limit_bytes{job="shop",instance="a"}', values: 100x10 }
       - { series: 'tenure_store_used_bytes{job="other",instance="b"}', values: 89x10 }
       - { series: 'tenure_store_limit_bytes{job="other",instance="b"}', values: 100x10 }
+      - { series: 'tenure_store_evictable_bytes{job="shop",instance="a"}', values: 0x10 }
+      - { series: 'tenure_store_evictable_bytes{job="other",instance="b"}', values: 0x10 }
+      - { series: 'tenure_store_used_bytes{job="cache",instance="c"}', values: 99x10 }
+      - { series: 'tenure_store_evictable_bytes{job="cache",instance="c"}', values: 80x10 }
+      - { series: 'tenure_store_limit_bytes{job="cache",instance="c"}', values: 100x10 }
       - { series: 'tenure_disk_free_bytes{job="shop",instance="a"}', values: 9x10 }
       - { series: 'tenure_disk_size_bytes{job="shop",instance="a"}', values: 100x10 }
       - { series: 'tenure_disk_free_bytes{job="shop",instance="b"}', values: 11x10 }
