@@ -162,7 +162,9 @@ class MemoryBackend(Backend):
 
     def view(self, *, leased: bool = False) -> View | None:
         """See `Backend`."""
-        return None if leased and self.outages else self.group().machine.view
+        if not leased:
+            return self.group().machine.view
+        return None if self.outages else self.fence(None)
 
     def date_ms(self) -> int:
         """See `Backend`."""
