@@ -153,7 +153,7 @@ def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path
 
 @pytest.mark.parametrize("is_connected", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_with_a_memory_limit_only_an_evictable_cache_loses_keys(tmp_path, is_connected):
-    config = tenure.Config(max_memory_bytes=4 << 20, fsync="never")
+    config = tenure.Config(max_memory_bytes=4 << 20)
     with (
         tenure.open(tmp_path, config=config, redis="127.0.0.1:0") as member,
         tenure.connect(member.engine.redis_address) as remote,
@@ -163,7 +163,7 @@ def test_with_a_memory_limit_only_an_evictable_cache_loses_keys(tmp_path, is_con
         store["flag"] = b"on"
         sessions.set("alice", "logged in")
         for number in range(200):
-            pages.set(f"page {number}", bytes(20_000))
-            pages.set_many({f"part {number}": bytes(20_000)})
-        assert 50 < len(pages.get_many(f"page {number}" for number in range(200))) < 150
+            pages.set(f"page:{number}", bytes(20_000))
+            pages.set_many({f"part:{number}": bytes(20_000)})
+        assert 50 < len(pages.get_many(f"page:{number}" for number in range(200))) < 150
         assert (store["flag"], sessions.get("alice")) == (b"on", "logged in")

@@ -85,7 +85,6 @@ def test_the_demo_shows_three_instances_and_leaves_nothing(place):
     assert not place.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
 
 
-@pytest.mark.every_share
 def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(place, stack, tmp_path):
     tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
 

@@ -172,6 +172,7 @@ def test_members_stay_equal_while_entries_are_evicted_and_leaders_change(tmp_pat
 
 
 @pytest.mark.figures
+@pytest.mark.no_share
 def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
     from tests.soak.cache.costs import ratios
 
