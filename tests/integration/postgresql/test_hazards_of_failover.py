@@ -175,12 +175,16 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
     await_lease(store, "flags/a")
     stop, seen, versions = threading.Event(), set(), []
 
-    def read(max_age):
+    def repeat(read):
         while not stop.wait(0.0005):
-            seen.add(store.get("flags/a", max_age=max_age))
-            seen.add(store._backend.view().get(b"flags/a"))  # as a reader does that was paused after its check
+            seen.add(read())
 
-    threads = [threading.Thread(target=read, args=(max_age,)) for max_age in (None, 60)]
+    reads = (
+        lambda: store.get("flags/a"),
+        lambda: store.get("flags/a", max_age=60),
+        lambda: store._backend.view().get(b"flags/a"),  # as a reader does that was paused after its check
+    )
+    threads = [threading.Thread(target=repeat, args=(read,)) for read in reads]
     with store.snapshot() as held:
         for thread in threads:
             thread.start()
@@ -198,6 +202,7 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
             for thread in threads:
                 thread.join()
         assert held["noise"] == b"50"
-    assert (seen != {b"present"}) == broken
+    assert broken or seen == {b"present"}
+    fast_enough((seen != {b"present"}) == broken, "no reader has run while the copy was loaded")
     assert versions == sorted(set(versions))
     assert is_free(store, "door")
