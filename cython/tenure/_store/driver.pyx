@@ -1,7 +1,7 @@
 """`Driver`: the compiled store without a host, for a process that follows a log kept elsewhere.
 
     begin -> evaluate ... -> take_entry         the effects, which are then forgotten here
-    apply                                       an entry of the log, whoever has evaluated it
+    apply                                       an entry of the log, evaluated by this process or another
 
 One thread drives. Any thread may read the machine meanwhile. The index of a state is the version before its entry plus one,
 so it is the same in all copies of a log.

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from tenure._postgresql.drafts import Draft, answer_of
 from tenure._postgresql.leases import EVERY_KEY, LEASE_MS
-from tenure._postgresql.rows import Answer, Post, Prefix, Row, State, Verdict, chained
+from tenure._postgresql.rows import Answer, Post, Prefix, Row, State, Status, chained
 from tenure._postgresql.servers import next_epoch
 from tenure._postgresql.tables import Offer
 from tenure._process.clock import now_s
@@ -29,10 +29,10 @@ __all__ = ["Author", "chance"]
 POST_MS, REPOST_S = 1500, 0.5
 EARLY = 0.7  # after this part of that time, a post joins a statement that leaves anyway
 SMALL_POST_BYTES = 16 << 10  # a larger request travels twice only after it has lost
-FIRST_POLL_S, PATIENCE = 0.001, 20  # a waiter polls after this part of the time that it has waited
+FIRST_POLL_S, POLL_DIVISOR = 0.001, 20  # a waiter polls after this part of the time that it has waited
 OVERDUE_MS = 100  # for which a poller leaves an expired key to a writer (rule 11)
 JUST_NOW_S = 0.1  # after a statement, in which an instance tends the store without a request of its own
-DATE_TOLERANCE_MS, DATE_PATIENCE_MS = 200, 60_000  # as with members
+DATE_TOLERANCE_MS, DATE_TIMEOUT_MS = 200, 60_000  # as with members
 RIVALS = 12  # in a crowd, about so many losers compete for the next row, which serves all
 MAX_YIELD_S = 0.2
 NO_LOCK = 0  # the topic of posts that wait for an author
@@ -94,7 +94,7 @@ class Author:
             del self._calls.reads[call]
             self._calls.writes[call.id] = call
         else:
-            self._calls.answer(call, answer or Answer(Verdict.MALFORMED))
+            self._calls.answer(call, answer or Answer(Status.MALFORMED))
 
     def offer(self, own: list[Call]) -> Offer | None:
         """Return what to send for these writes, if anything. It also sets when each needs the next statement."""
@@ -110,7 +110,7 @@ class Author:
             return Offer()
         ledger, row = self._begin()
         posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if not call.is_forsaken}
-        row.answers = {call.id: Answer(Verdict.TIMEOUT) for call in own if call.id not in posts}
+        row.answers = {call.id: Answer(Status.TIMEOUT) for call in own if call.id not in posts}
         draft = self._draft(ledger, row, posts, tends=tends)
         is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
         needs_row = row.effects or row.prefixes or any(is_known.get(request, True) for request in row.answers)
@@ -167,7 +167,7 @@ class Author:
             return False
         if self._date_differs is None or self._date_differs[0] != self._copy.driver.offset_ms:
             self._date_differs = (self._copy.driver.offset_ms, ledger.last.time_ms)
-        return now_ms - self._date_differs[1] >= DATE_PATIENCE_MS
+        return now_ms - self._date_differs[1] >= DATE_TIMEOUT_MS
 
     def _may_have_duty(self) -> bool:
         """A quick look, since the last caller waits for the GIL meanwhile."""
@@ -190,8 +190,8 @@ class Author:
         if (topic := draft.waiting.get(call.id)) is not None:
             if call.waits_since == math.inf:
                 call.waits_since, is_post_due = now, True
-            pause_s = max(FIRST_POLL_S, (self._heard_at - call.waits_since) / PATIENCE)
-            call.due_at = min(self._heard_at + pause_s, call.posted_at + REPOST_S, call.patient_until)
+            pause_s = max(FIRST_POLL_S, (self._heard_at - call.waits_since) / POLL_DIVISOR)
+            call.due_at = min(self._heard_at + pause_s, call.posted_at + REPOST_S, call.lock_deadline)
             return topic if is_post_due else None
         call.due_at, call.waits_since = 0.0, math.inf
         if call.id in draft.held:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api.backend import ANY_FATE
 from tenure._postgresql.requests import lock_request
-from tenure._postgresql.rows import Verdict
+from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
 from tenure._store import locks
 from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Timeout, TooLarge
@@ -63,7 +63,7 @@ class Call:
 
     __slots__ = (
         "_fate", "_wake", "arrived_ms", "began", "due_at", "forsaken_at", "has_lost", "id", "is_fenced", "is_in_doubt",
-        "is_read", "leases", "lock", "outcome", "patient_until", "posted_at", "request", "waits_since",
+        "is_read", "leases", "lock", "lock_deadline", "outcome", "posted_at", "request", "waits_since",
     )  # fmt: skip
 
     def __init__(self, request: bytes, wake: Callable[[], object], *, is_read: bool, leases: int = 0) -> None:
@@ -72,7 +72,7 @@ class Call:
         self.began = now_s()
         self.lock = lock = lock_request(request)
         is_taking = lock is not None and lock.kind == locks.TAKE
-        self.patient_until = self.began + lock.patience_ms / 1000 if lock is not None and is_taking else 0.0
+        self.lock_deadline = self.began + lock.timeout_ms / 1000 if lock is not None and is_taking else 0.0
         self.outcome: bytes | TenureError | None = None
         self.is_fenced = self.is_in_doubt = self.has_lost = False
         self.due_at = 0.0
@@ -116,17 +116,17 @@ class Call:
         """The error for a caller that waits no longer."""
         return late_error(diagnosis, is_sent=self.is_sent and not self.is_over())
 
-    def error_for(self, verdict: int) -> TenureError:
-        """The error for a verdict other than DONE."""
+    def error_for(self, status: int) -> TenureError:
+        """The error for a status other than DONE."""
         if self.is_in_doubt:
             return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
-        if verdict == Verdict.TOO_LARGE:
+        if status == Status.TOO_LARGE:
             return too_large(len(self.request))
-        if verdict == Verdict.MALFORMED:
+        if status == Status.MALFORMED:
             return InvalidArgument("the store does not understand the request")
-        if verdict == Verdict.NO_MEMORY:
+        if status == Status.NO_MEMORY:
             return Refused("an instance had no memory for the request: give it more, or delete keys")
-        return Timeout(PAUSED) if verdict == Verdict.PAUSED else late_error("", is_sent=False)
+        return Timeout(PAUSED) if status == Status.PAUSED else late_error("", is_sent=False)
 
 
 class Calls:
@@ -156,7 +156,7 @@ class Calls:
 
     def answer(self, call: Call, answer: Answer) -> None:
         """`end` with what an author has decided."""
-        self.end(call, answer.value if answer.verdict == Verdict.DONE else call.error_for(answer.verdict))
+        self.end(call, answer.value if answer.status == Status.DONE else call.error_for(answer.status))
 
     def forsake(self, call: Call) -> None:
         """Its caller waits no longer. If it was sent, the next row cancels it."""
@@ -174,9 +174,9 @@ class Calls:
                 if not call.is_sent or now > call.forsaken_at + FORSAKEN_S:
                     self.end(call, call.late(""))
                     continue
-            elif call.lock is not None and now < call.patient_until:
+            elif call.lock is not None and now < call.lock_deadline:
                 if call.lock.topic in waited_for:
-                    due_at = min(due_at, call.patient_until)
+                    due_at = min(due_at, call.lock_deadline)
                     continue
                 waited_for.add(call.lock.topic)
             if call.due_at > now or (len(chosen) < BATCH_CALLS and size < BATCH_BYTES):

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._postgresql.requests import lock_request, read_before
-from tenure._postgresql.rows import Answer, Prefix, State, Verdict
+from tenure._postgresql.rows import Answer, Prefix, State, Status
 from tenure._store import driver as codes
 from tenure._store import locks, transaction
 
@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 __all__ = ["Draft", "answer_of"]
 
 ROW_BYTES = 1 << 19  # beyond this, a row takes no further request
-CONFLICT = Answer(Verdict.DONE, bytes([transaction.CHANGED, 0]))
+CONFLICT = Answer(Status.DONE, bytes([transaction.CHANGED, 0]))
 NO_TOKEN = b"\0"
-VERDICTS = {
-    codes.DONE: Verdict.DONE,
-    codes.MALFORMED: Verdict.MALFORMED,
-    codes.TOO_LARGE: Verdict.TOO_LARGE,
-    codes.NO_MEMORY: Verdict.NO_MEMORY,
+STATUSES = {
+    codes.DONE: Status.DONE,
+    codes.MALFORMED: Status.MALFORMED,
+    codes.TOO_LARGE: Status.TOO_LARGE,
+    codes.NO_MEMORY: Status.NO_MEMORY,
 }
 
 
 def answer_of(code: int, value: bytes) -> Answer | None:
     """Interpret what `Driver.evaluate` has returned. None: the request waits."""
-    return None if code == codes.BLOCKED else Answer(VERDICTS[code], value if code == codes.DONE else b"")
+    return None if code == codes.BLOCKED else Answer(STATUSES[code], value if code == codes.DONE else b"")
 
 
 class Draft:
@@ -109,10 +109,10 @@ class Draft:
         if (lock := lock_request(post.request)) is None:
             if read_before(post.request, epoch.version):
                 return CONFLICT
-            return answer_of(*driver.evaluate(ticket, post.request, now_ms)) or Answer(Verdict.MALFORMED)
+            return answer_of(*driver.evaluate(ticket, post.request, now_ms)) or Answer(Status.MALFORMED)
         waited_ms = max(0, now_ms - post.arrived_ms)
         if lock.kind == locks.TAKE and now_ms < epoch.grants_from_ms:
-            answer = None if waited_ms < lock.patience_ms else Answer(Verdict.PAUSED)
+            answer = None if waited_ms < lock.timeout_ms else Answer(Status.PAUSED)
         else:
             answer = answer_of(*driver.evaluate(ticket, lock.adjusted(self._grace_ms, waited_ms), now_ms))
         if answer is None:

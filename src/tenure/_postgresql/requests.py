@@ -40,19 +40,19 @@ class LockRequest(NamedTuple):
     topic: int
     head: bytes
     ttl_ms: int
-    patience_ms: int
+    timeout_ms: int
     is_padded: bool
     tail: bytes
 
     def adjusted(self, grace_ms: int, waited_ms: int) -> bytes:
-        """Return the request with a longer TTL (rule 9), and with what is left of its patience."""
-        patience_ms = self.patience_ms
-        if self.kind == locks.TAKE and patience_ms < locks.FOR_EVER_MS:
-            patience_ms = max(0, patience_ms - waited_ms)
-        patience = bytes_of(patience_ms)
+        """Return the request with a longer TTL (rule 9), and with what is left of its timeout."""
+        timeout_ms = self.timeout_ms
+        if self.kind == locks.TAKE and timeout_ms < locks.FOR_EVER_MS:
+            timeout_ms = max(0, timeout_ms - waited_ms)
+        timeout = bytes_of(timeout_ms)
         if self.is_padded:
-            patience = patience[:-1] + bytes([patience[-1] | 0x80, 0])
-        return self.head + bytes_of(min(self.ttl_ms + grace_ms, locks.FOR_EVER_MS)) + patience + self.tail
+            timeout = timeout[:-1] + bytes([timeout[-1] | 0x80, 0])
+        return self.head + bytes_of(min(self.ttl_ms + grace_ms, locks.FOR_EVER_MS)) + timeout + self.tail
 
 
 def lock_request(request: bytes) -> LockRequest | None:
@@ -62,13 +62,13 @@ def lock_request(request: bytes) -> LockRequest | None:
     try:
         size, name_at = number_at(request, 2)
         _, ttl_at = number_at(request, name_at + size)
-        ttl_ms, patience_at = number_at(request, ttl_at)
-        patience_ms, end = number_at(request, patience_at)
+        ttl_ms, timeout_at = number_at(request, ttl_at)
+        timeout_ms, end = number_at(request, timeout_at)
     except IndexError:
         return None
     topic = int.from_bytes(hashlib.sha256(request[name_at : name_at + size]).digest()[:7]) + 1
-    is_padded = end - patience_at > 1 and request[end - 1] == 0
-    return LockRequest(kind, topic, request[:ttl_at], ttl_ms, patience_ms, is_padded, request[end:])
+    is_padded = end - timeout_at > 1 and request[end - 1] == 0
+    return LockRequest(kind, topic, request[:ttl_at], ttl_ms, timeout_ms, is_padded, request[end:])
 
 
 def read_before(request: bytes, version: int) -> bool:

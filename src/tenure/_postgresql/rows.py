@@ -15,7 +15,7 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-__all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Unknown", "Verdict", "chained"]
+__all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Status", "Unknown", "chained"]
 
 FORMAT = 1
 RELEASE = 1  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
@@ -33,14 +33,14 @@ class Record:
     """The kinds of records."""
 
     EFFECTS = 1  # an entry of the store's log
-    ANSWER = 2  # id of the request i64, `Verdict` u8, the store's answer
+    ANSWER = 2  # id of the request i64, `Status` u8, the store's answer
     EPOCH = 3  # version u64, grants from i64, and the server: start i64, table u32, system i64, timeline u32
     PREFIX = 4  # state u8, length of its lease u32, the prefix
     KINDS = 5  # u8: the highest kind of effect that may be written
     ATTEMPT = 6  # u8: 1 if the row's author writes a snapshot of it, 0 if it checks the last attempt
 
 
-class Verdict:
+class Status:
     """What has become of a request. Only after DONE it may have changed something."""
 
     DONE = 0
@@ -56,9 +56,9 @@ class Unknown(Exception):
 
 
 class Answer(NamedTuple):
-    """A `Verdict`, and the store's answer."""
+    """A `Status`, and the store's answer."""
 
-    verdict: int
+    status: int
     value: bytes = b""
 
 
@@ -131,7 +131,7 @@ class Row:
     def encode(self) -> bytes:
         """Return the stored form."""
         records = [
-            (Record.ANSWER, ANSWER.pack(number, verdict) + value) for number, (verdict, value) in self.answers.items()
+            (Record.ANSWER, ANSWER.pack(number, status) + value) for number, (status, value) in self.answers.items()
         ]
         records += [(Record.PREFIX, PREFIX.pack(*one) + prefix) for prefix, one in self.prefixes.items()]
         if self.epoch is not None:
@@ -166,8 +166,8 @@ class Row:
 
     def _take(self, kind: int, content: bytes) -> None:
         if kind == Record.ANSWER:
-            number, verdict = ANSWER.unpack_from(content)
-            self.answers[number] = Answer(verdict, content[ANSWER.size :])
+            number, status = ANSWER.unpack_from(content)
+            self.answers[number] = Answer(status, content[ANSWER.size :])
         elif kind == Record.EFFECTS:
             self.effects = content
         elif kind == Record.PREFIX:
