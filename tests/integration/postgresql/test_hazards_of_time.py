@@ -47,7 +47,7 @@ def test_p07_after_a_step_back_time_goes_on(place, reader):
 
 
 def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(place, monkeypatch):
-    monkeypatch.setattr(author, "DATE_PATIENCE_MS", 500)
+    monkeypatch.setattr(author, "DATE_TIMEOUT_MS", 500)
     store = place.open()
     store.set("key", b"", ex=100)
     place.shift_clock(3600)
