@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "benchmarks"))
+# Last, since a script there has the name of a package that other tests import.
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import long_log
 
