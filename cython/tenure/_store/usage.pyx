@@ -3,7 +3,8 @@
 from libc.stdint cimport uint64_t
 
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.space cimport SIZES, SLAB_BYTES, Space
+from tenure._store.space cimport SIZES, SLAB_BYTES
+from tenure._store.store cimport Store
 
 
 cdef extern from * nogil:
@@ -11,11 +12,14 @@ cdef extern from * nogil:
     uint64_t load "__atomic_load_n"(const uint64_t* word, int order) noexcept
 
 
+cdef uint64_t bytes_in_use(const Store* store) noexcept nogil:
+    return load(&store.space.in_use, RELAXED)       # relaxed: a statistic
+
+
 def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
     """The bytes in use, the memory limit, and the bytes that the store's addresses can hold."""
-    cdef const Space* space = machine.store.space
-    cdef uint64_t slabs = space.region.slabs_count - SIZES      # each size of blocks may have begun one
-    return load(&space.in_use, RELAXED), load(&machine.store.max_bytes, RELAXED), slabs * SLAB_BYTES    # relaxed: statistics
+    cdef uint64_t slabs = machine.store.space.region.slabs_count - SIZES      # each size of blocks may have begun one
+    return bytes_in_use(machine.store), load(&machine.store.max_bytes, RELAXED), slabs * SLAB_BYTES    # relaxed: a statistic
 
 
 def evictable_bytes_of(KeyValueMachine machine not None) -> int:

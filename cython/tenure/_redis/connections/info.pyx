@@ -34,6 +34,7 @@ from tenure._store.memory_settings cimport (
 )
 from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.tree cimport tree_count
+from tenure._store.usage cimport bytes_in_use
 from tenure._store.versions cimport versions_pin, versions_unpin
 
 cdef enum:
@@ -239,7 +240,7 @@ cdef bint put_human(Vec[char]* text, const char* name, int64_t bytes) noexcept n
 cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
     """`used_memory` is the store's, because clients compare it with `maxmemory`. The others are the whole process's."""
     cdef int64_t bytes = resident_bytes()
-    cdef int64_t dataset = <int64_t>f.store.space.in_use       # owned by the loop; an inexact value is fine here
+    cdef int64_t dataset = <int64_t>bytes_in_use(f.store)
     cdef int64_t peak = max(bytes, dataset, <int64_t>usage_of(RUSAGE_SELF).ru_maxrss * 1024)
     cdef ShownMemory shown
     read_memory_settings(f, &shown)

@@ -20,6 +20,7 @@ from tenure._redis.connections.wording cimport bulk_text, error
 from tenure._redis.connections.slowlog cimport slowlog
 from tenure._redis.connections.types cimport SESSION_OPERATION
 from tenure._redis.table cimport declare, declare_session
+from tenure._store.usage cimport bytes_in_use
 
 cdef extern from "<fcntl.h>" nogil:
     const int O_RDONLY
@@ -124,7 +125,7 @@ cdef bint memory_stats(ClientSide* s, Client* c, const Key* arguments, uint32_t 
     return (
         emit_map(out, 2, c.protocol)
         and bulk_text(out, b"total.allocated") and emit_integer(out, resident_bytes())
-        and bulk_text(out, b"dataset.bytes") and emit_integer(out, <int64_t>s.front.store.space.in_use))
+        and bulk_text(out, b"dataset.bytes") and emit_integer(out, <int64_t>bytes_in_use(s.front.store)))
 
 
 # ----------------------------------------------------------------------------------------------------------- the table

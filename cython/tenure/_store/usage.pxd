@@ -1,0 +1,8 @@
+"""How much memory a store uses. Any thread."""
+
+from libc.stdint cimport uint64_t
+
+from tenure._store.store cimport Store
+
+
+cdef uint64_t bytes_in_use(const Store* store) noexcept nogil
