@@ -30,7 +30,9 @@ from turns import needs_the_wheel, one_at_a_time, shared_folder
 hypothesis.settings.register_profile("tenure", deadline=None)
 hypothesis.settings.load_profile("tenure")
 
-pytest.register_assert_rewrite("tests.integration.hosts.judge", "tests.integration.hosts.servers")
+pytest.register_assert_rewrite(
+    "tests.integration.hosts.judge", "tests.integration.hosts.servers", "tests.integration.migration.data"
+)
 
 REBUILD = "Build first: `make build` (or `python setup.py build_ext --inplace`), with the same interpreter."
 

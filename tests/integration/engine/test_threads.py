@@ -11,6 +11,7 @@ import threading
 import time
 
 import pytest
+from tests.integration.redis.cluster import wait_until
 from tests.ports import free_addresses
 
 from tenure._host.python.host_core import PROPOSE, READ
@@ -74,6 +75,10 @@ class Crowd:
         assert not [thread for thread in self.threads if thread.is_alive()], "a call did not come back"
         assert not self.unexpected
 
+    def wait_for(self, *calls):
+        """Wait until each of these has had an answer."""
+        wait_until(lambda: all(map(self.answers_of, calls)))
+
     def answers_of(self, call):
         return [answer for called, answer in self.answers if called is call]
 
@@ -122,6 +127,7 @@ def test_everything_at_once_while_several_close(clusters, size):
             crowd.add(call)
         crowd.add(lambda engine=engine: asyncio.run(ask(engine)))
         crowd.start()
+        crowd.wait_for(propose, linearizable_read)
         time.sleep(BUSY_S)
         closers = Crowd()
         for graceful in (True, True, False):
@@ -129,9 +135,7 @@ def test_everything_at_once_while_several_close(clusters, size):
         started(closers).join()
         crowd.join()
         indexes = crowd.answers_of(propose)
-        assert indexes
         assert len(set(indexes)) == len(indexes)
-        assert crowd.answers_of(linearizable_read)
         assert engine.try_lease_read() is None
         cluster.close(graceful=False)
 
@@ -157,6 +161,7 @@ def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
             crowd.add(submit)
         crowd.add(look)
         crowd.start()
+        wait_until(lambda outcomes=outcomes: outcomes)
         time.sleep(BUSY_S)
         closers = Crowd()
         for _ in range(4):
@@ -165,7 +170,6 @@ def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
         started(closers).join()
         engine.close(graceful=False)
         crowd.join()
-        assert outcomes
         assert None not in outcomes, "a call waited for an answer that nobody gave"
 
 

@@ -59,12 +59,16 @@ def test_p05_an_old_instance_does_not_append_into_the_cut_part(place, broken):
 
 
 @pytest.mark.usefixtures("hurried")
-def test_a_later_author_repeats_a_snapshot_that_has_failed(place):
+def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
     network = place.network()
     first, later = place.open(network), place.open()
     happened = network.once("lose", b'INSERT INTO "%b".snapshots' % place.schema.encode())
-    until(lambda: first.set("ballast", os.urandom(60_000)) or time.sleep(0.01) or happened.is_set())
-    first.close()
+    with monkeypatch.context() as patch:
+        patch.setattr(tables, "KEPT_MS", 60_000)  # or `first` might repeat it
+        for _ in range(2):
+            first.set("ballast", os.urandom(60_000))
+        until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
+        first.close()
     assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
     time.sleep(0.2)
     later["key"] = b""

@@ -179,18 +179,18 @@ def test_writes_elsewhere_never_compact_a_poll(wires):
     waits, other = wires
     place = place_now(waits, "a", "c")
     for size in (1_500_000, 1_500_000, 3_000_000, 1_500_000):  # between two polls; the largest leaves a summary
-        other.call("SET", "b", bytes(size))
-    other.call("SET", "b", "")
+        assert other.call("SET", "b", bytes(size)) == OK
+    assert other.call("SET", "b", "") == OK
     assert say(waits, "TENURE.POLL", 1, *place, 0, "a", "c") == OK
     assert news(waits) == [1, [place[0] + 5, WHOLE, 0]]
     other.run("SET a 1")
-    other.call("SET", "b", bytes(3_000_000))
+    assert other.call("SET", "b", bytes(3_000_000)) == OK
     other.run("SET c 2")
     assert say(waits, "TENURE.POLL", 2, place[0] + 5, WHOLE, 0, "a", "c") == OK
     reply = news(waits)[1]
     assert changes_of(reply) == [(b"a", b"1"), (b"c", b"2")]
     assert say(waits, "TENURE.POLL", 3, *reply[-3:-1], 60_000, "a", "c") == OK
-    other.call("SET", "b", bytes(1_500_000))  # the place is refreshed long before it leaves the journal
+    assert other.call("SET", "b", bytes(1_500_000)) == OK  # the place is refreshed long before it leaves the journal
     assert news(waits) == [3, [reply[-3] + 1, WHOLE, 0]]
     assert say(waits, "TENURE.POLL", 4, reply[-3] + 1, WHOLE, 60_000, "a", "c") == OK
     other.call("SET", "c", bytes(3_000_000))
