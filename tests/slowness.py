@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-INSTRUMENTED_SLOWDOWN = 5
+SLOWDOWN = 5 if "TENURE_SANITIZED" in os.environ else 1  # how much more time an instrumented build gets
 
 _missed: list[str] = []
 
@@ -33,7 +33,7 @@ def fast_enough(condition: object, otherwise: str) -> None:
 
 def took_less(took_s: float, limit_s: float) -> None:
     """An upper bound on elapsed time, as `fast_enough`. An instrumented build gets more."""
-    limit_s *= INSTRUMENTED_SLOWDOWN if "TENURE_SANITIZED" in os.environ else 1
+    limit_s *= SLOWDOWN
     fast_enough(took_s < limit_s, f"it took {took_s:.4g} s, and the limit is {limit_s:g} s")
 
 

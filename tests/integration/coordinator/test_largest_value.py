@@ -5,6 +5,7 @@ import os
 import pytest
 import redis
 from tests.integration.redis.cluster import wait_until
+from tests.slowness import SLOWDOWN
 
 import tenure
 from tenure.config import Config
@@ -31,7 +32,8 @@ def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
     largest = frame_bytes - (64 << 10)
     with Cluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
         address = cluster.followers[0].engine.redis_address
-        with tenure.connect(address) as connected, redis.Redis.from_url(f"redis://{address}") as client:
+        client = redis.Redis.from_url(f"redis://{address}", socket_timeout=5 * SLOWDOWN)
+        with tenure.connect(address) as connected, client:
             writers = {b"leader": cluster.leader, b"follower": cluster.followers[0], b"connect": connected}
             values = {key: os.urandom(largest) for key in (*writers, b"redis")}
             for key, writer in writers.items():

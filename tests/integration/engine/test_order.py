@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
+from tests.slowness import SLOWDOWN
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import PROPOSE
@@ -14,7 +15,7 @@ from tenure.config import Config
 from tenure.coordinator import Coordinator
 from tenure.errors import Overloaded
 
-from .cluster import Cluster
+from .cluster import BUSY_STALL_S, Cluster
 
 ENOUGH = 1000
 PATIENCE_S = 20.0
@@ -43,7 +44,9 @@ def stream(engine) -> list[tuple[int, int]]:
 
 @pytest.mark.parametrize("restarts", [4])
 def test_nothing_overtakes_what_a_new_leader_holds_back(tmp_path, restarts):
-    config = Config(heartbeat_s=0.05, election_timeout_s=0.3)
+    config = Config(
+        heartbeat_s=0.05, election_timeout_s=0.3, stall_limit_s=BUSY_STALL_S, call_timeout_s=10.0 * SLOWDOWN
+    )
     cluster = Cluster(tmp_path, 1, machine=KeyValueMachine, config=config)
     try:
         for _ in range(restarts):

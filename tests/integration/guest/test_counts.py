@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.integration.cli.processes import wait_until
 from tests.postgresql_server import new_store
-from tests.slowness import took_less
+from tests.slowness import SLOWDOWN, took_less
 from tests.threads import threads_of
 
 import tenure
@@ -55,7 +55,7 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
             pass
 
     async def crowd():
-        held = [await store.aio.lock(f"held/{number}", ttl=6).acquire() for number in range(300)]
+        held = [await store.aio.lock(f"held/{number}", ttl=6 * SLOWDOWN).acquire() for number in range(300)]
         for number in range(300):
             store.every(timedelta(days=20_000), name=f"job {number}")(lambda: None)
         watchers = [asyncio.create_task(first_change(number)) for number in range(1000)]

@@ -2,7 +2,10 @@ import contextlib
 import itertools
 
 import pytest
+from tests.slowness import SLOWDOWN
 
+from tenure import Config
+from tenure._redis.connections import edge
 from tenure.testing import Cluster
 
 from .servers import client_of, redis_server
@@ -10,7 +13,16 @@ from .servers import client_of, redis_server
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3, redis=True) as running:
+    """Three members with the default limits, or with longer ones if they are instrumented.
+
+    They should keep their leader. Each election under load sets the group's time back a little against the wall clock.
+    Once the group's date makes up for that, the dates of expiry no longer equal the source's to the millisecond.
+    """
+    config = Config(election_timeout_s=1.0 * SLOWDOWN, call_timeout_s=10.0 * SLOWDOWN)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(edge.DEFAULTS, "time_limit_ns", edge.DEFAULTS["time_limit_ns"] * SLOWDOWN)
+        running = Cluster(3, redis=True, config=config)
+    with running:
         yield running
 
 

@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tests.ports import free_port
+from tests.slowness import SLOWDOWN
 
 from tenure._host.python.host_core import CAMPAIGN, HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 CLUSTER_ID = b"redis-front-test"
 LEADER = 3
+# For members that are expected to keep their leader: the default limits, or longer ones for an instrumented build.
+STEADY = {"election_ticks": 100 * SLOWDOWN, "redis_time_limit_ns": 5 * 10**9 * SLOWDOWN}
 
 
 def wait_until(condition: Callable[[], Any], timeout_s: float = 30.0) -> Any:

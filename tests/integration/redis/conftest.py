@@ -33,8 +33,9 @@ def one(tmp_path: Path, io_threads: int) -> Iterator[clusters.Member]:
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[clusters.Cluster]:
     """Three members for tests that break nothing."""
-    with clusters.cluster(tmp_path_factory.mktemp("shared"), 3, redis_io_threads=io_threads) as made:
-        made.leader()
+    directory = tmp_path_factory.mktemp("shared")
+    with clusters.cluster(directory, 3, redis_io_threads=io_threads, **clusters.STEADY) as made:
+        made.elect_now()
         made.follower()
         yield made
 

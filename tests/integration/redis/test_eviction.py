@@ -36,7 +36,7 @@ def info(port: int) -> dict[str, object]:
 
 def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_path):
     settings = [b"maxmemory", b"1048576", b"maxmemory-policy", b"allkeys-lfu", b"evictable-databases", b"1,3"]
-    with clusters.cluster(tmp_path, 3) as made:
+    with clusters.cluster(tmp_path, 3, **clusters.STEADY) as made:
         leader = made.elect_now()
         with Wire(made.follower().port) as wire, Wire(leader.port) as listener:
             line = "CONFIG SET maxmemory 1mb maxmemory-policy ALLKEYS-LFU evictable-databases 3,1"

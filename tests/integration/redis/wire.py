@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 import socket
 
+from tests.slowness import SLOWDOWN
+
 
 class Status(bytes):
     __slots__ = ()
@@ -44,7 +46,7 @@ def parse(commands: str) -> list[list[str]]:
 
 class Wire:
     def __init__(self, port: int, timeout_s: float = 20) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout_s)
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout_s * SLOWDOWN)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
 

@@ -8,6 +8,9 @@ import re
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.slowness import SLOWDOWN
+
+from tenure._redis.scripting.script_runs import limit_scripts
 
 if TYPE_CHECKING:
     from .comparison import Comparison
@@ -181,6 +184,14 @@ PACKED = [
 ]
 
 
+@pytest.fixture
+def time_for_large_tables():
+    limit_scripts(4000 * SLOWDOWN, 1000 * SLOWDOWN)
+    yield
+    limit_scripts(4000, 1000)
+
+
+@pytest.mark.usefixtures("time_for_large_tables")
 @pytest.mark.parametrize("values", PACKED, ids=lambda values: values[:40])
 def test_messages_are_packed_and_unpacked_the_same_way(both: Comparison, values: str):
     both.call(b"EVAL", f"return cmsgpack.pack({values})".encode(), b"0")
