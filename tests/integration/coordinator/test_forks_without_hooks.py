@@ -27,13 +27,22 @@ from tenure.errors import ForkedProcess, Timeout
 address, directory = sys.argv[1:]
 
 
+def is_only_thread():
+    """Whether this is the newest Python thread, and no other has frames. One that is just starting has none yet."""
+    api = ctypes.PyDLL(None)
+    api.PyInterpreterState_Get.restype = api.PyInterpreterState_ThreadHead.restype = ctypes.c_void_p
+    api.PyThreadState_Get.restype = ctypes.c_void_p
+    newest = api.PyInterpreterState_ThreadHead(ctypes.c_void_p(api.PyInterpreterState_Get()))
+    return newest == api.PyThreadState_Get() and len(sys._current_frames()) == 1
+
+
 def forked(work, end=os._exit):
     """Start a child that calls `work`.
 
     Beside another thread, the C library's fork can leave the GIL itself broken. `os.fork` mends that, and runs no hook
     of tenure's here either.
     """
-    child = ctypes.PyDLL(None).fork() if len(sys._current_frames()) == 1 else os.fork()
+    child = ctypes.PyDLL(None).fork() if is_only_thread() else os.fork()
     if child == 0:
         signal.alarm(40)
         try:

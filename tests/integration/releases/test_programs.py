@@ -286,13 +286,13 @@ def test_a_fence_and_a_look_tell_a_value_or_none(member):
     machine = KeyValueMachine()
     coordinator = Coordinator(leading(member(machine)), machine=machine, close_engine=False)
     seen = set()
-    for _ in range(5):
-        coordinator.kv.set(b"session", b"v", px=20)
+    for ttl_ms in (20, 20, 20, 20, 1000):  # on a slow machine, the short ones end before the first look
+        coordinator.kv.set(b"session", b"v", px=ttl_ms)
         give_up = time.monotonic() + 5
         while time.monotonic() < give_up:
             coordinator.lease_read()
-            seen.add(machine.get(b"session"))
-            if machine.get(b"session") is None:
+            seen.add(value := machine.get(b"session"))
+            if value is None:
                 break
     assert seen == {b"v", None}
 
