@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Descriptor",
+    "between_forks",
     "fill_standard_streams",
     "hang_up",
     "private",
@@ -28,6 +29,7 @@ __all__ = [
 ]
 
 C = TypeVar("C", bound=OwnsDescriptor)
+T = TypeVar("T")
 
 opening = PerProcess(threading.RLock)
 
@@ -71,6 +73,11 @@ def private_pair(kind: int = socket.SOCK_STREAM) -> tuple[socket.socket, socket.
     for one in pair:
         one.settimeout(None)  # whatever `socket.setdefaulttimeout` says
     return pair[0], pair[1]
+
+
+def between_forks(function: Callable[..., T], *arguments: object) -> T:
+    """Call a function that opens and closes descriptors of its own. `os.fork` in another thread waits meanwhile."""
+    return under_lock(opening.get(), function, *arguments)
 
 
 def closed_in_children(make: Callable[[], list[Any]]) -> list[Any]:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 from tenure._process.forks import is_uwsgi_master
-from tenure._shared.descriptors import fill_standard_streams, private_pair
+from tenure._shared.descriptors import between_forks, fill_standard_streams, private_pair
 from tenure._shared.directory import SharedDirectory, have_all_returned
 from tenure._shared.holder import Holder
 from tenure._shared.messages import receive, send
@@ -48,12 +48,32 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> s
     """
     python = interpreter()
     ours, private_end = private_pair()
-    with private_end:  # gevent starts processes by a fork, which would close it
-        theirs = private_end.dup()
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
     try:
-        process = subprocess.Popen(
-            [python, "-P", "-m", "tenure.keeper", directory.path],
+        process = between_forks(spawn, python, directory.path, private_end)
+        if not is_uwsgi_master():  # which reaps its children itself
+            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
+                threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
+        send(ours, plan.plain(), [claim.fileno()])
+    except BaseException:
+        ours.close()
+        private_end.close()
+        raise
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return ours
+
+
+def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Popen[bytes]:
+    """Start the keeper's process with this socket as its input, and close the socket.
+
+    No fork may come between: `Popen` waits until all copies of a pipe are closed, and a worker would keep its copy.
+    """
+    with private_end:  # gevent starts processes by a fork, which would close it
+        theirs = private_end.dup()
+    with theirs:
+        return subprocess.Popen(
+            [python, "-P", "-m", "tenure.keeper", path],
             stdin=theirs.fileno(),
             stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
             stderr=subprocess.DEVNULL,
@@ -61,18 +81,6 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> s
             env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
             start_new_session=True,
         )
-        theirs.close()
-        if not is_uwsgi_master():  # which reaps its children itself
-            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
-                threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
-        send(ours, plan.plain(), [claim.fileno()])
-    except BaseException:
-        ours.close()
-        theirs.close()
-        raise
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    return ours
 
 
 def interpreter() -> str:

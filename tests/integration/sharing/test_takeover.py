@@ -261,3 +261,36 @@ def test_as_pid_1_no_process_is_left_not_even_a_zombie(holder, worker, directory
     init.do("store.close()")
     until(lambda: not Path(f"/proc/{keeper}").exists())
     assert init.finish() == 0
+
+
+FORK_WITHIN_POPEN = """
+has_pipe, has_forked, pipe = threading.Event(), threading.Event(), os.pipe
+
+def slow_pipe():
+    ends = pipe()
+    has_pipe.set()
+    has_forked.wait(0.5)
+    return ends
+
+os.pipe = slow_pipe
+print(None, file=answers, flush=True)
+assert has_pipe.wait(40)
+if (child := os.fork()) == 0:
+    time.sleep(60)
+    os._exit(0)
+has_forked.set()
+child
+"""
+
+
+def test_a_fork_while_the_keeper_starts_does_not_hold_up_the_takeover(holder, worker):
+    """Celery forks its pool just when the former service ends. The child must not inherit the pipe of `Popen`."""
+    forking = worker()
+    assert forking.do(OPEN) == holder.pid
+    forking.do(FORK_WITHIN_POPEN)
+    holder.kill()
+    child = forking.answer()
+    try:
+        assert forking.do("store.increment('n', timeout=15)") == 1
+    finally:
+        os.kill(child, signal.SIGKILL)
