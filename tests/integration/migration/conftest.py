@@ -15,8 +15,8 @@ from .servers import client_of, redis_server
 def cluster():
     """Three members with the default limits, or with longer ones if they are instrumented.
 
-    They should keep their leader. Each election under load sets the group's time back a little against the wall clock.
-    Once the group's date makes up for that, the dates of expiry no longer equal the source's to the millisecond.
+    They should keep their leader. The tests compare dates of expiry with the source's to the millisecond, and each
+    election under load sets the group's time back a little against the wall clock.
     """
     config = Config(election_timeout_s=1.0 * SLOWDOWN, call_timeout_s=10.0 * SLOWDOWN)
     with pytest.MonkeyPatch.context() as patch:
