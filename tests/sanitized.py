@@ -95,7 +95,13 @@ def environment(sanitizer: str, build: Path, reports: Path, libraries: Path | No
     excused = build / "suppressions"
     excused.write_text(EXCUSED)
     options = {
-        "thread": {"TSAN_OPTIONS": f"exitcode={REPORTED} {log} suppressions={excused} die_after_fork=0"},
+        "thread": {
+            # If a module's thread-local variables begin 16 bytes into a page, gcc's sanitizer takes the bytes before
+            # them for their size and address, and can die of it. They come from `malloc`, so it knows them anyway.
+            "TSAN_OPTIONS": (
+                f"exitcode={REPORTED} {log} suppressions={excused} die_after_fork=0 intercept_tls_get_addr=0"
+            ),
+        },
         "address": {
             # Python does not free its own memory at exit. A request for too much memory gets null, as elsewhere.
             # Lua measures its depth by the addresses of local variables, so these must stay on the real stack.

@@ -62,6 +62,39 @@ def test_a_report_is_found_although_the_parent_process_ignores_it(
     assert said in capsys.readouterr().out
 
 
+THREAD_LOCAL = """
+#include <stdlib.h>
+__thread char variables[16];
+static __attribute__((noinline)) long first_use(void) { return (long)variables; }
+long offset_in_page(void) {
+    for (int count = 0; count < 10000; count++) {
+        long *neighbour = malloc(16);
+        neighbour[0] = 0x7b5000055400;
+        neighbour[1] = 0xa0d4b5000;
+        if (count > 5000 && (long)neighbour % 4096 == 0) break;
+    }
+    return first_use() % 4096;
+}
+"""
+
+
+@pytest.mark.uninstrumented
+def test_thread_local_variables_near_the_start_of_a_page_are_no_report(tmp_path):
+    """Fails when the sanitizer reads the neighbouring allocation as their size and address."""
+    reports = tmp_path / "reports"
+    reports.mkdir()
+    library = tmp_path / "thread_local.so"
+    compiler = ["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", str(library), FLAGS["thread"]]
+    subprocess.run(compiler, input=THREAD_LOCAL, text=True, check=True)
+    program = f"import ctypes; print(ctypes.CDLL({str(library)!r}).offset_in_page())"
+    variables = sanitized.environment("thread", tmp_path, reports)
+    ended = subprocess.run(
+        [sys.executable, "-c", program], env=variables, stdout=subprocess.PIPE, text=True, check=False
+    )
+    assert [report.read_text() for report in reports.iterdir()] == []
+    assert ended.stdout == "16\n"
+
+
 def test_silence_is_no_report(tmp_path, capsys):
     (tmp_path / "report.1").write_text("\n")
     assert sanitized.show(tmp_path) == 0
