@@ -5,21 +5,21 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from dataclasses import replace
 
 import pytest
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import StoreByHand
-from tenure.config import Config
 from tenure.engine import State
 from tenure.errors import StateDiverged
 
-from .cluster import FAST
+from .cluster import BUSY_ELECTION_S, BUSY_STALL_S, FAST
 
-SNAPSHOTS = Config(
-    heartbeat_s=FAST.heartbeat_s, election_timeout_s=FAST.election_timeout_s, segment_bytes=4 << 20, snapshot_every=500
-)
+# Only followers compare, so a slow disk must not make one of them the leader.
+ONE_LEADER = replace(FAST, election_timeout_s=BUSY_ELECTION_S, stall_limit_s=BUSY_STALL_S)
+SNAPSHOTS = replace(ONE_LEADER, snapshot_every=500)
 
 
 def set_command(number, value=b"value"):
@@ -59,7 +59,7 @@ def write(engine, count, *, first=0):
 
 @pytest.fixture
 def cluster(clusters):
-    made = clusters(3, machine=KeyValueMachine)
+    made = clusters(3, machine=KeyValueMachine, config=ONE_LEADER)
     made.leader()
     return made
 
