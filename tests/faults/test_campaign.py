@@ -23,6 +23,7 @@ def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: s
     print(result)
     fast_enough(result.operations.total() > 1000, "too few operations were done")
     assert not result.wrong, "\n\n".join(result.wrong)
+    assert result.operations["of forked workers"] > 0
 
 
 def holding(took: int, held: int, token: int) -> Holding:

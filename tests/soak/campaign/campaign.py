@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import ROOT, Cluster, wrong_with
+from tests.faults.cluster import ROOT, Cluster, wait_until, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines
 from tests.integration.redis.wire import Error, Wire
 from tests.soak.campaign.judges import (
@@ -52,6 +52,7 @@ WORKERS = 4
 OFFSETS_S = (-3600.0, -60.0, -3.0, 3.0, 15.0, 600.0, 3600.0)
 CALM_S = 2.5  # at the end, without faults
 REDIS_LIMIT_S = 5.0
+START_S = 45.0
 
 
 @dataclass
@@ -78,8 +79,7 @@ class Campaign:
 
     def __init__(self, folder: Path, cluster: Cluster, *, operations: int, seconds: float, seed: int) -> None:
         self.folder, self.cluster = folder, cluster
-        self.most_operations = operations
-        self.end = time.monotonic() + seconds
+        self.most_operations, self.seconds = operations, seconds
         self.source = random.Random(seed)
         self.result = Result(seed)
         self.book = Book(folder / "history.jsonl")
@@ -202,11 +202,12 @@ class Campaign:
     def disturb(self) -> None:
         """One fault after the other, each kind in turn, until it is time."""
         kinds = [self.stop, self.kill, self.restart, self.lose_the_majority]  # a short run has the first ones
+        end = time.monotonic() + self.seconds
         while True:
             for kind in kinds:
                 self.step_a_clock()
                 time.sleep(self.source.uniform(0.3, 1.0))
-                if time.monotonic() > self.end or self.count() > self.most_operations:
+                if time.monotonic() > end or self.count() > self.most_operations:
                     return
                 kind()
             self.source.shuffle(kinds)
@@ -224,10 +225,16 @@ class Campaign:
 
     # ---- the whole
 
+    def workers_have_started(self) -> bool:
+        """Whether the children and their parent have opened their files. If the parent has died, a judge says why."""
+        return len(list(self.folder.glob("holdings-*.jsonl"))) > WORKERS or self.workers.poll() is not None
+
     def run(self) -> Result:
         """Run the whole campaign."""
         began = time.monotonic()
         try:
+            # On a busy machine, a short run could otherwise be over before they have imported their modules.
+            wait_until("the forked workers have started", self.workers_have_started, START_S)
             with self.load, self.pipelines:
                 for thread in self.threads:
                     thread.start()
