@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+SDIST_LOCK = ROOT / "build" / "sdist.lock"  # a source distribution is put together in the checkout
 SOURCES = ROOT / "cython"
 PACKAGES = ROOT / "src"
 

@@ -23,7 +23,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 import leftovers
 import lengthy
 import turns
-from compiled_sources import ROOT, compiled_modules, same_version, trouble_with
+from compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
 from turns import needs_the_wheel, one_at_a_time, shared_folder
 
 # No deadline: the time of one example depends on the machine and on instrumentation, not on the code under test.
@@ -102,7 +102,8 @@ def distributions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
     """A source distribution of this checkout and the wheel built from it, once for all workers: (sdist, wheel)."""
     folder = shared_folder(request.config, tmp_path_factory) / "distributions"
     environment = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
-    with one_at_a_time(folder.with_suffix(".lock")):
+    SDIST_LOCK.parent.mkdir(exist_ok=True)
+    with one_at_a_time(SDIST_LOCK):
         if not (folder / "built").exists():
             built = subprocess.run(
                 [sys.executable, "-m", "build", "--no-isolation", "--outdir", str(folder), str(ROOT)],

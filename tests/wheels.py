@@ -22,7 +22,7 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from tests.compiled_sources import ROOT, same_version
+from tests.compiled_sources import ROOT, SDIST_LOCK, same_version
 from tests.turns import one_at_a_time
 
 import tenure
@@ -69,7 +69,7 @@ class Environment:
 def source_distribution(folder: Path) -> Path:
     """Build it and unpack it; returns the folder with the sources."""
     command = [sys.executable, "-m", "build", "--sdist", "--no-isolation", "--outdir", folder, ROOT]
-    with one_at_a_time(BUILT / "sdist.lock"):  # it is put together in the checkout
+    with one_at_a_time(SDIST_LOCK):
         subprocess.run(command, check=True, env=os.environ | same_version(), stdout=subprocess.DEVNULL)
     (packed,) = folder.glob("*.tar.gz")
     with tarfile.open(packed) as archive:
