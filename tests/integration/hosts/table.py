@@ -79,7 +79,7 @@ HOSTS = {
     # By default uvicorn gives up a reload if a new worker needs five seconds, as Python's imports do on a busy machine.
     "uvicorn": Host(
         "uvicorn",
-        "{python} -m uvicorn application:asgi --port {port} --workers 2 --no-access-log "
+        "{python} uvicorn_server.py application:asgi --port {port} --workers 2 --no-access-log "
         "--timeout-worker-healthcheck 30",
     ),
     "granian": Host(

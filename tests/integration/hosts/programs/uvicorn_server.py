@@ -1,0 +1,21 @@
+"""uvicorn's command line, without a race that now and then aborts a reload on a busy machine.
+
+In a worker of uvicorn 0.58, the main thread and the thread for health checks each create the server if there is none
+yet. If both do, the checks may ask the one that never starts. Workers are spawned, so they import this module too.
+"""
+
+import uvicorn
+from uvicorn.supervisors.multiprocess import Process
+
+serve = Process.target
+
+
+def target(process, sockets=None):
+    getattr(process, "server", None)  # creates it before the second thread starts, in the versions that have it
+    return serve(process, sockets)
+
+
+Process.target = target
+
+if __name__ == "__main__":
+    uvicorn.main()
