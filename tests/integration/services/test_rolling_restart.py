@@ -226,11 +226,8 @@ def test_rolling_restart(service, store):
     )
     assert service.events("fault") == []
     for one, later in itertools.pairwise(ticks):
-        assert later["due"] > one["due"]
-        assert later["attempt"] == 1
+        assert (later["due"], later["attempt"]) == (one["due"] + 1, 1)
         assert later["token"] > one["token"]
-        # If no worker can start a run for a whole period, a schedule starts only the latest run that is due.
-        fast_enough(later["due"] == one["due"] + 1, f"no run was started between {one['due']} and {later['due']}")
     assert [one["due"] for one in service.events("run", name="daily")] == [service.daily_at.timestamp()]
     assert (len(service.events("run", name="caught up")), service.events("run", name="skipped")) == (1, [])
     took_less(max(delays), CURRENT_S)
