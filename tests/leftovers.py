@@ -25,14 +25,15 @@ GRACE_S = 5.0  # time for a process to exit by itself
 
 
 def children() -> dict[int, str]:
-    """The command lines of this process's running children. A child that has exited has none."""
+    """The command lines of this process's running children. That of a child in the middle of `exec` is empty."""
     found = {}
     for listing in Path("/proc/self/task").glob("*/children"):
         with contextlib.suppress(OSError):
             for pid in listing.read_text().split():
                 with contextlib.suppress(OSError):
                     command = Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
-                    if command and not any(name in command for name in SHARED):
+                    state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
+                    if state not in (b"Z", b"X") and not any(name in command for name in SHARED):
                         found[int(pid)] = command[:300]
     return found
 
