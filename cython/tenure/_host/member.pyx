@@ -218,8 +218,8 @@ cdef void put_ids(Vec[char]* out, const uint64_t* ids, int32_t count) noexcept n
 
 
 cdef bint encode_members(const Member* m, Vec[char]* out) noexcept nogil:
-    """index u64, last index u64, auto_leave u8, four lists of ids (count u16, ids u64), what the leader knows of the others
-    (count u16; id u64, match u64, active u8), the roster. Little-endian, as this machine is."""
+    """index u64, last index u64, auto_leave u8, inheriting u8, four lists of ids (count u16, ids u64), what the leader
+    knows of the others (count u16; id u64, match u64, active u8), the roster. Little-endian, as this machine is."""
     cdef const Configuration* c = &m.raft.configuration
     cdef uint64_t last_index = raft_last_index(m.raft)
     cdef uint8_t flag = c.auto_leave
@@ -230,7 +230,9 @@ cdef bint encode_members(const Member* m, Vec[char]* out) noexcept nogil:
     memcpy(out.data, &m.raft.configuration_index, 8)
     memcpy(out.data + 8, &last_index, 8)
     memcpy(out.data + 16, &flag, 1)
-    out.size = 17
+    flag = m.raft.role == LEADER and m.raft.log.applied < m.raft.own_term_index
+    memcpy(out.data + 17, &flag, 1)
+    out.size = 18
     put_ids(out, c.voters, c.voters_count)
     put_ids(out, c.outgoing, c.outgoing_count)
     put_ids(out, c.learners, c.learners_count)

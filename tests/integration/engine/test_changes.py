@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -296,6 +297,32 @@ def test_a_snapshot_on_demand(grow):
     assert engine.take_snapshot() == index  # nothing new: the one that is there covers it
     with pytest.raises(errors.InvalidArgument):
         grow(1).engines[1].take_snapshot()
+
+
+def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
+    may_apply = threading.Event()
+
+    class Held(Dictionary):
+        def apply(self, batch):
+            may_apply.wait(30)
+            return super().apply(batch)
+
+    addresses = free_addresses([1, 2])
+    how = {"directory": tmp_path, "cluster_id": CLUSTER_ID, "member_id": 1, "members": {1: addresses[1]}}
+    with NativeEngine(Dictionary(), config=FAST, **how) as engine:
+        engine.wait_for_leader()
+        engine.propose(b"key=value")
+        engine.add_learner(2, addresses[2])
+    with NativeEngine(Held(), config=FAST, **how) as engine, ThreadPoolExecutor(1) as pool:
+        eventually(lambda: engine.state is State.LEADER)
+        removal = pool.submit(engine.remove, 2, timeout=20)
+        try:
+            with pytest.raises((errors.ChangeInProgress, errors.Timeout)):  # the latter if time ends during a query
+                engine.remove(2, timeout=0.3)
+            assert not removal.done()
+        finally:
+            may_apply.set()
+        assert removal.result().learners == ()
 
 
 def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(grow):

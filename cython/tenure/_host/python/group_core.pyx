@@ -57,8 +57,8 @@ cdef dict decode_members(bytes data):
     cdef RosterView view = RosterView()
     cdef list ids = []
     cdef int _i
-    index, last_index, auto_leave = struct.unpack_from("<QQB", data)
-    at = 17
+    index, last_index, auto_leave, inheriting = struct.unpack_from("<QQBB", data)
+    at = 18
     for _i in range(4):
         (count,) = struct.unpack_from("<H", data, at)
         ids.append(struct.unpack_from(f"<{count}Q", data, at + 2))
@@ -70,6 +70,7 @@ cdef dict decode_members(bytes data):
     return {
         "index": index, "last_index": last_index, "auto_leave": bool(auto_leave), "voters": ids[0], "outgoing": ids[1],
         "learners": ids[2], "learners_next": ids[3], "progress": progress, "roster": view.entries(),
+        "inheriting": bool(inheriting),
     }
 
 

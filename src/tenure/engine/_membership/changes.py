@@ -245,6 +245,19 @@ class GroupMembership:
 
     # ---- changes
 
+    def wait_for_inherited_log(self, pause: Callable[[int], None], deadline_ns: int) -> None:
+        """Wait while this member leads, but has not applied the entries of earlier terms.
+
+        They may hold changes. Until they are applied, validation would see old members, and the core would refuse.
+        """
+        while self._ask(deadline_ns)["inheriting"]:
+            pause(deadline_ns)
+            if 0 <= deadline_ns <= time.monotonic_ns():
+                raise ChangeInProgress(
+                    "the new leader is still applying its log, which may hold another membership change: "
+                    "repeat the call, or give it a longer timeout"
+                )
+
     def strangers(self, changes: Sequence[MemberChange], deadline_ns: int) -> list[MemberChange]:
         """Validate and return the changes that add a new host."""
         found = self._ask(deadline_ns)

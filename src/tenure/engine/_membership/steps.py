@@ -49,6 +49,8 @@ def carry_out(
     deadline_ns = calls.deadline_ns(timeout_s)
     how = (calls.call, partial(calls.error, Call.WRITE), calls.pause, deadline_ns)
     if meet_first:
+        # An automatic replacement does not wait: it chose its changes from the old members, and must choose again.
+        group.wait_for_inherited_log(calls.pause, deadline_ns)
         for one in group.strangers(checked, deadline_ns):
             meet(core, one.id, one.address or "", calls.pause, deadline_ns)
     newcomers = group.newcomers(checked, deadline_ns)
