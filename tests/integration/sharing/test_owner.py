@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -26,7 +27,11 @@ tenure.open("data", shared=sys.argv[1] == "True")
 
 
 def owners(folder):
-    return {(one.lstat().st_uid, one.lstat().st_gid) for one in [folder, *folder.rglob("*")]}
+    found = [folder.lstat()]
+    for one in folder.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):  # a running member renames its temporary files
+            found.append(one.lstat())
+    return {(one.st_uid, one.st_gid) for one in found}
 
 
 def give_away(folder):
