@@ -509,7 +509,8 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     if item == NULL or item.type <= TYPE_STRING or not element_find(v.base, item, element, &old):
         return True
     cdef bint has_ends = has_field_ends(h, database, item)
-    if not ready(h, <uint64_t>key.size * 2, WITH_FIELD_ENDS if has_ends else 6) or not h.packed.reserve(PACKED_BYTES * 4):
+    if not may_have(h, database, 0, 0) or not h.packed.reserve(PACKED_BYTES * 4) or not ready(
+            h, <uint64_t>key.size * 2 + element.size, WITH_FIELD_ENDS if has_ends else 6):
         return False
     write_key(h, EFFECT_LOSE, database, key)
     if h.written != NULL:

@@ -400,12 +400,14 @@ cdef uint64_t store_entry_bytes(const Store* s) noexcept nogil:
 
 cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
     cdef Blob* entry = NULL
-    cdef uint32_t size = <uint32_t>store_entry_bytes(s)
-    if size >= LARGE_ENTRY_BYTES:
-        entry = blob_adopt(s.entry.data, size)
+    cdef uint64_t size = store_entry_bytes(s)
+    if size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
+        pass                    # a blob cannot say this size, and a cut entry would stop every member
+    elif size >= LARGE_ENTRY_BYTES:
+        entry = blob_adopt(s.entry.data, <uint32_t>size)
         memset(&s.entry, 0, sizeof(s.entry))
     elif size:
-        entry = blob_new(s.entry.data + BLOB_HEADER_BYTES, size)
+        entry = blob_new(s.entry.data + BLOB_HEADER_BYTES, <uint32_t>size)
     failed[0] = size != 0 and entry == NULL
     return entry
 
