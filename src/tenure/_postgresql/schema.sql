@@ -1,12 +1,20 @@
 -- One store is one schema. No row is ever updated. This script may be run repeatedly, by several sessions at once.
--- A function never changes: its successor gets a new name, so that older releases go on working.
+-- A function's arguments and replies never change: its successor gets a new name, so that older releases go on working.
 DO $create$
+DECLARE
+    outdated text;
 BEGIN
 PERFORM pg_advisory_xact_lock(hashtext('{name}'));
 IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '{name}') THEN
     CREATE SCHEMA {schema};
 END IF;
 IF EXISTS (SELECT FROM pg_tables WHERE schemaname = '{name}' AND tablename = 'log') THEN
+    -- The first release appended without naming the key, so every append won until pg_restore had added that key.
+    SELECT pg_get_functiondef(oid) INTO outdated FROM pg_proc
+     WHERE oid = to_regproc('{schema}.exchange_1') AND strpos(prosrc, 'ON CONFLICT DO') > 0;
+    IF FOUND THEN
+        EXECUTE replace(outdated, 'ON CONFLICT DO', 'ON CONFLICT (n) DO');
+    END IF;
     RETURN;
 END IF;
 
@@ -93,7 +101,7 @@ BEGIN
     END IF;
     IF fate = 'beaten' THEN
         INSERT INTO {schema}.log SELECT after + 1, decode(new_hash, 'base64'), decode(new_body, 'base64')
-          FROM {schema}.log WHERE n = after AND hash = decode(previous, 'base64') ON CONFLICT DO NOTHING;
+          FROM {schema}.log WHERE n = after AND hash = decode(previous, 'base64') ON CONFLICT (n) DO NOTHING;
         IF FOUND THEN
             PERFORM FROM {schema}.log WHERE n = after;
             IF NOT FOUND THEN

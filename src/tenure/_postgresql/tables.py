@@ -302,6 +302,6 @@ def listing(snapshot: Snapshot) -> bytes:
     return (
         b"INSERT INTO @.snapshots SELECT n, %d, %d, @.clock_ms(), decode('%b', 'base64') FROM @.log"
         b" WHERE n = %d AND hash = decode('%b', 'base64') AND (SELECT count(*) FROM @.pieces WHERE id = %d) = %d"
-        b" ON CONFLICT DO NOTHING"
+        b" ON CONFLICT (n) DO NOTHING"
     ) % (snapshot.id, snapshot.pieces, text_of(snapshot.summary), snapshot.number, text_of(snapshot.hash),
          snapshot.id, snapshot.pieces)  # fmt: skip

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["BUSY", "MISSING", "STANDBY", "Trouble", "of_connecting", "of_statement"]
 
 BUSY = "55P03"  # lock_not_available
+NO_KEY = "42P10"  # no unique index fits an ON CONFLICT clause
 MISSING = {"3F000", "42P01", "42883"}  # no such schema, table or function
 STANDBY = "the server is a standby: give the address of the primary"
 UNREACHABLE = "check that it runs, and that this machine can reach it"
@@ -79,6 +80,8 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> Trouble:
         return Trouble(
             "another instance's write takes long to commit: check the server's disk and standbys", None, known
         )
+    if state == NO_KEY:
+        return Trouble("the store's tables have no primary key: wait for their restore to end", None, known)
     if state in MISSING:
         remedy = "restore it, or restart this process for an empty store"
         return Trouble(f"the store's schema has disappeared ({said}): {remedy}", None, known)

@@ -28,6 +28,8 @@ quickly = settings(max_examples=300, derandomize=True, deadline=None, database=N
 @pytest.mark.every_share
 @pytest.mark.parametrize("dump", RECORDED, ids=lambda path: path.stem)
 def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, dump):
+    from tenure._postgresql.tables import script
+
     old, new = databases = [f"{place.name}_{age}" for age in ("old", "new")]
     for database in databases:
         place.server.sql(f"CREATE DATABASE {database} OWNER app")
@@ -43,6 +45,7 @@ def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, 
         with store.lock("other") as held:
             assert held.token > token
     tenure.open(url_of(place.server.port, database=new), name="recorded").close()
+    place.server.sql("SET ROLE app;" + script("recorded"), database=old)
     functions = [{name: rest for name, *rest in place.server.sql(FUNCTIONS, database=one)} for one in databases]
     assert functions[0].items() <= functions[1].items(), "a changed function needs a new name, and the old one stays"
 
