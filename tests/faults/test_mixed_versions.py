@@ -49,6 +49,14 @@ def former() -> Path:
     return previous_packages(commit)
 
 
+def has_shared_stores(packages: Path) -> bool:
+    return any((packages / "tenure" / folder).exists() for folder in ("_shared", "coordinator/sharing"))
+
+
+def has_grants(package: Path) -> bool:
+    return any((package / "_raft").glob("granting.*"))
+
+
 def caught_up(cluster: Cluster, id: int) -> bool:
     """Whether it has applied what the leader had committed before: under load there is always more."""
     goal, own = cluster.status(cluster.leader()), cluster.status(id)
@@ -80,7 +88,7 @@ def exercise(cluster: Cluster, book: Book, load: Load) -> None:
 
 def check_grants(cluster: Cluster, book: Book, leader: int) -> None:
     """A follower gets a grant if both builds know them. Otherwise its reads ask the leader."""
-    knows = {id: cluster.status(id)["build"] == str(HERE / "tenure") for id in cluster.members}
+    knows = {id: has_grants(Path(cluster.status(id)["build"])) for id in cluster.members}
     for id in set(cluster.members) - {leader}:
         with contextlib.closing(Connection(cluster.port(id))) as reader:
 
@@ -223,7 +231,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
 
 @pytest.mark.timeout(1800)
 def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(tmp_path: Path, former: Path) -> None:
-    if not (former / "tenure" / "coordinator" / "sharing").exists():
+    if not has_shared_stores(former):
         pytest.skip("that build has no shared stores")
     with contextlib.ExitStack() as stack:
 
@@ -256,7 +264,7 @@ records = [Change(b"k", b"v", 2, 0), Decision(True, 1, 0.0), LastRun(datetime.da
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("holds", ["former", "this"])
 def test_the_builds_share_a_directory_and_read_each_others_pickles(tmp_path: Path, former: Path, holds: str) -> None:
-    if not (former / "tenure" / "coordinator" / "sharing").exists():
+    if not has_shared_stores(former):
         pytest.skip("that build has no shared stores")
     with contextlib.ExitStack() as stack:
         holder, guest = (

@@ -1,6 +1,6 @@
 """Keeps the examples of a release's documents, which `test_guide.py` keeps running. In a checkout with its history:
 
-python tests/integration/docs/record_examples.py COMMIT
+python tests/integration/docs/record_examples.py COMMIT    (as `tests/releases.txt` writes it)
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def git(*arguments: str) -> str:
 
 
 def record(commit: str) -> None:
-    folder = RECORDED / git("rev-parse", "--short=7", commit).strip()
+    folder = RECORDED / commit
     for page in git("ls-tree", "-r", "--name-only", commit, "--", "README.md", "docs").split():
         kept = KEPT.findall(git("show", f"{commit}:{page}")) if page.endswith(".md") else []
         if any(one.startswith("```") for one in kept):

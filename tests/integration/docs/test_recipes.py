@@ -97,7 +97,8 @@ class Recipe:
         self.until(lambda: not keepers(self.folder), "the end of the keeper")
 
 
-RELEASED = [pytest.param(page, marks=pytest.mark.long) for page in released("recipes.md")]
+CHANGED = {*released("recipes.md"), *(page.replace("django.md", "recipes.md") for page in released("django.md"))}
+RELEASED = [pytest.param(page, marks=pytest.mark.long) for page in sorted(CHANGED)]
 # Before stores could be shared, one process had the member and the others were its Redis clients.
 UNSHARED = [page for page in RELEASED if "shared=True" not in (ROOT / page.values[0]).read_text()]
 unshared = pytest.mark.parametrize("recipe", UNSHARED, indirect=True)
@@ -110,10 +111,11 @@ def recipe(request, tmp_path):
     made = []
 
     def cook(section: str) -> Recipe:
-        if request.param != DOCUMENT and f"\n## {section}\n" not in (ROOT / request.param).read_text():
+        page = request.param.replace(DOCUMENT, "docs/django.md")
+        is_page = section == "Django" and (ROOT / page).exists()
+        if not is_page and request.param != DOCUMENT and f"\n## {section}\n" not in (ROOT / request.param).read_text():
             pytest.skip("this release had no such recipe")
-        is_page = (request.param, section) == (DOCUMENT, "Django")
-        made.append(Recipe(*(("docs/django.md", None) if is_page else (request.param, section)), tmp_path))
+        made.append(Recipe(*((page, None) if is_page else (request.param, section)), tmp_path))
         return made[-1]
 
     yield cook
