@@ -11,6 +11,8 @@
 #include <cstring>
 #include <new>
 
+#include "tenure/_core/vec.hpp"
+
 namespace tenure {
 
 struct Blob {
@@ -30,10 +32,12 @@ constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
 constexpr size_t BLOB_ROOM_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
 
 // A new blob of `size` bytes with one reference, or null without memory. `bytes` may be null: the caller fills it in.
-inline Blob* blob_new(const char* bytes, uint32_t size) noexcept {
+// A size beyond 32 bits gives null, too.
+inline Blob* blob_new(const char* bytes, size_t size) noexcept {
+    if (size > UINT32_MAX - sizeof(Blob)) return nullptr;
     void* memory = std::malloc(sizeof(Blob) + size);
     if (memory == nullptr) return nullptr;
-    Blob* blob = new (memory) Blob{{1}, size};
+    Blob* blob = new (memory) Blob{{1}, static_cast<uint32_t>(size)};
     if (bytes != nullptr && size != 0) std::memcpy(blob->bytes(), bytes, size);
     return blob;
 }
@@ -92,6 +96,22 @@ inline void blob_release(Blob* blob) noexcept {
     } else if (before == (BLOB_IN_BLOCK | 1)) {
         blob_leave_block(blob);
     }
+}
+
+inline Blob* blob_copy(const Vec<char>* written) noexcept {
+    return written->failed ? nullptr : blob_new(written->data, written->size);
+}
+
+inline Blob* blob_begin(Vec<char>* out, size_t size) noexcept {
+    Blob* blob = blob_new(nullptr, size);
+    if (blob != nullptr) out->borrow(blob->bytes(), size);
+    return blob;
+}
+
+inline Blob* blob_finish(Blob* blob, const Vec<char>* out) noexcept {
+    if (out->is_filled()) return blob;
+    std::free(blob);
+    return nullptr;
 }
 
 }  // namespace tenure

@@ -2,6 +2,8 @@
 
 from libc.stdint cimport uint32_t
 
+from tenure._core.vec cimport Vec
+
 
 cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
     cdef cppclass Blob:
@@ -9,7 +11,11 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
         char* bytes() noexcept
 
     const size_t BLOB_HEADER_BYTES "sizeof(tenure::Blob)"
-    Blob* blob_new(const char* bytes, uint32_t size) noexcept
+    Blob* blob_new(const char* bytes, size_t size) noexcept     # null: no memory, or a size beyond 32 bits
+    Blob* blob_copy(const Vec[char]* written) noexcept          # ... or the writer has failed
+    # A new blob whose bytes `out` borrows. Unless they were filled exactly, `blob_finish` frees it and returns null.
+    Blob* blob_begin(Vec[char]* out, size_t size) noexcept
+    Blob* blob_finish(Blob* blob, const Vec[char]* out) noexcept
     Blob* blob_adopt(char* memory, uint32_t size) noexcept      # from malloc: BLOB_HEADER_BYTES, then the bytes
     Blob* blob_retain(Blob* blob) noexcept
     void blob_release(Blob* blob) noexcept

@@ -353,8 +353,7 @@ def encode_message(Message message not None, uint16_t version=PROTOCOL_VERSION_M
     """Encode a message as the payload of a frame of that protocol version."""
     cdef uint64_t count = message_bytes(&message.c, version)
     cdef bytes encoded = bytes(count) if count else b""     # a fresh object, not shared yet
-    cdef char* end = message_encode(&message.c, version, <char*>encoded)
-    if <uint64_t>(end - <char*>encoded) != count:
+    if not message_encode(&message.c, version, <char*>encoded, count):
         raise SystemError("message_bytes and message_encode disagree")
     return encoded
 
@@ -394,7 +393,7 @@ def measure_codec(Message message not None, int count) -> tuple:
     with nogil:
         begin_ns = clock_monotonic_ns()
         for _i in range(count):
-            message_encode(&message.c, PROTOCOL_VERSION_MAX, memory)
+            message_encode(&message.c, PROTOCOL_VERSION_MAX, memory, size)
         encoded_ns = clock_monotonic_ns()
         for _i in range(count):
             result = message_decode(memory, size, PROTOCOL_VERSION_MAX, &c)

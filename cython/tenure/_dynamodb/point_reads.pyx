@@ -10,11 +10,12 @@ tell the difference:
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcmp, memcpy, strlen
+from libc.string cimport memcmp, strlen
 from libc.time cimport time, time_t
 
 from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 
+from tenure._core.vec cimport Vec
 from tenure._dynamodb.signature cimport Header, Signatures, Text, says
 
 import os
@@ -320,8 +321,11 @@ cdef class PointReads:
             PyBytes_AsString(self.date_now()), PyBytes_AsString(self.name), <unsigned long long>self.answers,
             <unsigned int>crc32(body), size)
         cdef bytes answer = PyBytes_FromStringAndSize(NULL, head_size + size)
-        cdef char* into = PyBytes_AsString(answer)
+        cdef Vec[char] out
+        out.borrow(PyBytes_AsString(answer), len(answer))
+        out.put(head, min(head_size, MAX_HEAD - 1))
+        out.put(PyBytes_AsString(body), size)
+        if not out.is_filled():
+            raise SystemError("the head of an answer was measured wrongly")
         self.answers += 1
-        memcpy(into, head, head_size)
-        memcpy(into + head_size, PyBytes_AsString(body), size)
         return answer

@@ -29,11 +29,11 @@ falls with each applied entry, and the time limit covers a silent quorum. Held r
 ones. They are refused when leadership ends, the member stops or a transfer begins, and a graceful stop waits for them.
 """
 
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
-from tenure._core.blob cimport blob_new, blob_release
+from tenure._core.blob cimport blob_copy, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
 from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED,
@@ -324,7 +324,7 @@ cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
     cdef Batch* b = open_batch(e)
     cdef Evaluated one
     one.caller = r.caller
-    one.answer = blob_new(e.answer.data, <uint32_t>e.answer.size)
+    one.answer = blob_copy(&e.answer)
     if b == NULL or one.answer == NULL or not b.evaluated.push(one):
         blob_release(one.answer)
         tell(e, &r.caller, OUTCOME_UNKNOWN)         # it may have changed something that others here have seen
@@ -437,7 +437,7 @@ cdef bint answer_during_pause(Evaluator* e, const Request* r) noexcept nogil:
     e.aside.clear()
     if not e.machine.while_paused(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
         return False
-    answer = blob_new(e.aside.data, <uint32_t>e.aside.size)
+    answer = blob_copy(&e.aside)
     blob_release(r.request)
     caller_answer(
         &r.caller, <int32_t>OUTCOME_OK if answer != NULL else <int32_t>ERR_MEMORY, e.member.raft.log.applied, e.term,

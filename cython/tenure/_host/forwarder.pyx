@@ -28,7 +28,7 @@ caller may have gone ahead. A peer's commands are never forwarded again, since t
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcpy, memmove, memset
+from libc.string cimport memcpy, memset
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._core.blob cimport blob_new, blob_release, blob_retain
@@ -415,13 +415,11 @@ cdef bint line_up(Forwarder* f) noexcept nogil:
     cdef size_t count = f.returned.size, behind = f.waiting.size - f.waiting_head, i
     if count == 0:
         return True
-    if not f.waiting.reserve(count + behind):
+    if not f.returned.append(f.waiting.data + f.waiting_head, behind):
         return False
-    memmove(f.waiting.data + count, f.waiting.data + f.waiting_head, behind * sizeof(Delivery*))
-    memcpy(f.waiting.data, f.returned.data, count * sizeof(Delivery*))
     for i in range(count):
         f.waiting_bytes += f.returned.data[i].command.size
-    f.waiting.size = count + behind
+    f.waiting, f.returned = f.returned, f.waiting
     f.waiting_head = 0
     f.returned.clear()
     return True
@@ -524,6 +522,8 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
         if d.dedup_number == 0 and not give_number(f, d):
             return False
         head_size += write_number(f, d, head.once)
+        if head_size == sizeof(ForwardHead):        # without its number it could be executed twice
+            return False
     if not transport_send_data(
             f.transport, leader, DATA_FORWARD, <const char*>&head, head_size, d.command.bytes(), d.command.size):
         return False

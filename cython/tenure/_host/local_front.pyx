@@ -142,13 +142,12 @@ cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* v
     cdef Client* c = r.client
     cdef ReplyHead head = ReplyHead(value.size if value != NULL else 0, code, r.tag, index, term)
     cdef char* room = buffer_reserve(&c.output, sizeof(head) + head.size, SIZE_MAX)
-    if room == NULL:
-        c.broken = True
+    cdef Vec[char] out
+    out.borrow(room, buffer_room(&c.output) if room != NULL else 0)
+    if out.append(&head, sizeof(head)) and (value == NULL or out.append(value.bytes(), head.size)):
+        buffer_commit(&c.output, out.size)
     else:
-        memcpy(room, &head, sizeof(head))
-        if head.size:
-            memcpy(room + sizeof(head), value.bytes(), head.size)
-        buffer_commit(&c.output, sizeof(head) + head.size)
+        c.broken = True
     make_due(c)
     r.client = NULL
     if r.older == NULL:

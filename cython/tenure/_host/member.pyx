@@ -11,12 +11,12 @@ with the proposal's term it took effect, with another it never will. Nor will a 
 term. Proposals that are open when the member stops get an unknown outcome.
 """
 
-from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint64_t
+from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint16_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
 from tenure._core.applied_index cimport applied_fail, applied_publish, applied_release
-from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.blob cimport Blob, blob_copy, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
 from tenure._core.lease cimport lease_close, lease_release
@@ -212,9 +212,8 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
 
 cdef void put_ids(Vec[char]* out, const uint64_t* ids, int32_t count) noexcept nogil:
     cdef uint16_t number = <uint16_t>count
-    memcpy(out.data + out.size, &number, 2)
-    memcpy(out.data + out.size + 2, ids, 8 * <size_t>count)
-    out.size += 2 + 8 * <size_t>count
+    out.put(&number, 2)
+    out.put(ids, 8 * <size_t>count)
 
 
 cdef bint encode_members(const Member* m, Vec[char]* out) noexcept nogil:
@@ -222,29 +221,23 @@ cdef bint encode_members(const Member* m, Vec[char]* out) noexcept nogil:
     knows of the others (count u16; id u64, match u64, active u8), the roster. Little-endian, as this machine is."""
     cdef const Configuration* c = &m.raft.configuration
     cdef uint64_t last_index = raft_last_index(m.raft)
-    cdef uint8_t flag = c.auto_leave
     cdef uint16_t count = <uint16_t>m.raft.progress.size if m.raft.role == LEADER else 0
     cdef size_t i
     if not out.reserve(64 + 8 * 4 * MAX_MEMBERS + 17 * <size_t>count):
         return False
-    memcpy(out.data, &m.raft.configuration_index, 8)
-    memcpy(out.data + 8, &last_index, 8)
-    memcpy(out.data + 16, &flag, 1)
-    flag = m.raft.role == LEADER and m.raft.log.applied < m.raft.own_term_index
-    memcpy(out.data + 17, &flag, 1)
-    out.size = 18
+    out.put(&m.raft.configuration_index, 8)
+    out.put(&last_index, 8)
+    out.put_byte(c.auto_leave)
+    out.put_byte(m.raft.role == LEADER and m.raft.log.applied < m.raft.own_term_index)
     put_ids(out, c.voters, c.voters_count)
     put_ids(out, c.outgoing, c.outgoing_count)
     put_ids(out, c.learners, c.learners_count)
     put_ids(out, c.learners_next, c.learners_next_count)
-    memcpy(out.data + out.size, &count, 2)
-    out.size += 2
+    out.put(&count, 2)
     for i in range(count):
-        flag = m.raft.progress.data[i].recent_active or m.raft.progress.data[i].id == m.id
-        memcpy(out.data + out.size, &m.raft.progress.data[i].id, 8)
-        memcpy(out.data + out.size + 8, &m.raft.progress.data[i].match, 8)
-        memcpy(out.data + out.size + 16, &flag, 1)
-        out.size += 17
+        out.put(&m.raft.progress.data[i].id, 8)
+        out.put(&m.raft.progress.data[i].match, 8)
+        out.put_byte(m.raft.progress.data[i].recent_active or m.raft.progress.data[i].id == m.id)
     return roster_encode(m.roster, out)
 
 
@@ -253,7 +246,7 @@ cdef Blob* member_members(const Member* m) noexcept nogil:
     cdef Blob* found = NULL
     memset(&out, 0, sizeof(out))
     if encode_members(m, &out):
-        found = blob_new(out.data, <uint32_t>out.size)
+        found = blob_copy(&out)
     out.release()
     return found
 

@@ -16,8 +16,8 @@ until it is decided whether its command is skipped.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
-from libc.stdlib cimport calloc, free, malloc
-from libc.string cimport memcpy, memset
+from libc.stdlib cimport calloc, free
+from libc.string cimport memset
 
 from tenure._core.applied_index cimport applied_publish
 from tenure._core.queue cimport PUSHED, queue_capacity, queue_push, queue_size
@@ -43,14 +43,15 @@ cdef Pieces* pieces_new() noexcept nogil:
 
 
 cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil:
-    cdef char* copy = <char*>malloc(size + 8)
     cdef uint64_t head = size
-    if copy == NULL or not pieces.data.reserve(pieces.data.size + 1) or not pieces.sizes.push(size + 8):
-        free(copy)
+    cdef Vec[char] copy
+    memset(&copy, 0, sizeof(copy))
+    if not (
+            copy.append(&head, 8) and copy.append(bytes, size) and pieces.data.reserve(pieces.data.size + 1)
+            and pieces.sizes.push(copy.size)):
+        copy.release()
         return False
-    memcpy(copy, &head, 8)
-    memcpy(copy + 8, bytes, size)
-    pieces.data.push(copy)
+    pieces.data.push(copy.data)
     return True
 
 
@@ -71,13 +72,11 @@ cdef int dump_read(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
     if not out.reserve(out.size + goal_bytes + 8):
         return MACHINE_NO_MEMORY
     if not pieces.begun:
-        memcpy(out.data + out.size, &magic, 8)
-        out.size += 8
+        out.put(&magic, 8)
         pieces.begun = True
     while goal_bytes and pieces.next < pieces.data.size:
         take = min(goal_bytes, pieces.sizes.data[pieces.next] - pieces.at)
-        memcpy(out.data + out.size, pieces.data.data[pieces.next] + pieces.at, take)
-        out.size += take
+        out.put(pieces.data.data[pieces.next] + pieces.at, take)
         goal_bytes -= take
         pieces.at += take
         if pieces.at == pieces.sizes.data[pieces.next]:
@@ -85,6 +84,8 @@ cdef int dump_read(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
             pieces.data.data[pieces.next] = NULL
             pieces.next += 1
             pieces.at = 0
+    if out.failed:
+        return MACHINE_NO_MEMORY
     return MACHINE_END if pieces.next == pieces.data.size else MACHINE_OK
 
 

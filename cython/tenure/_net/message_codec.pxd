@@ -29,6 +29,7 @@ cdef enum CodecResult:
 
 # The exact number of bytes that message_encode writes.
 cdef uint64_t message_bytes(const Message* message, uint16_t version) noexcept nogil
-cdef char* message_encode(const Message* message, uint16_t version, char* into) noexcept nogil      # returns the end
+# False: the message does not have `size` bytes, and `into` must not be used.
+cdef bint message_encode(const Message* message, uint16_t version, char* into, size_t size) noexcept nogil
 # On CODEC_OK `into` owns its entries and its snapshot (message_release); otherwise it owns nothing.
 cdef CodecResult message_decode(const char* data, size_t size, uint16_t version, Message* into) noexcept nogil

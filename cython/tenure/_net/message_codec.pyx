@@ -9,7 +9,7 @@ not a hundred. The block lives as long as one of them does, which wastes little,
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
 from tenure._core.blob cimport BlobBlock, blob_block_add, blob_block_new, blob_block_release, blob_new
 from tenure._core.vec cimport Vec
@@ -54,15 +54,17 @@ cdef uint64_t message_bytes(const Message* message, uint16_t version) noexcept n
     return bytes
 
 
-cdef inline char* put_ids(char* at, const uint64_t* ids, int32_t count) noexcept nogil:
+cdef void put_ids(Vec[char]* out, const uint64_t* ids, int32_t count) noexcept nogil:
+    cdef char id[8]
     cdef int32_t i
     for i in range(count):
-        wire_put64(at + 8 * i, ids[i])
-    return at + 8 * count
+        wire_put64(id, ids[i])
+        out.put(id, sizeof(id))
 
 
-cdef char* put_snapshot(char* at, const Snapshot* snapshot) noexcept nogil:
+cdef void put_snapshot(Vec[char]* out, const Snapshot* snapshot) noexcept nogil:
     cdef const Configuration* c = &snapshot.configuration
+    cdef char at[SNAPSHOT_HEADER_BYTES]
     wire_put64(at, snapshot.index)
     wire_put64(at + 8, snapshot.term)
     at[16] = 1 if c.auto_leave else 0
@@ -71,17 +73,22 @@ cdef char* put_snapshot(char* at, const Snapshot* snapshot) noexcept nogil:
     at[19] = <char>c.learners_count
     at[20] = <char>c.learners_next_count
     memset(at + 21, 0, 3)
-    at = put_ids(at + SNAPSHOT_HEADER_BYTES, c.voters, c.voters_count)
-    at = put_ids(at, c.outgoing, c.outgoing_count)
-    at = put_ids(at, c.learners, c.learners_count)
-    return put_ids(at, c.learners_next, c.learners_next_count)
+    out.put(at, sizeof(at))
+    put_ids(out, c.voters, c.voters_count)
+    put_ids(out, c.outgoing, c.outgoing_count)
+    put_ids(out, c.learners, c.learners_count)
+    put_ids(out, c.learners_next, c.learners_next_count)
 
 
-cdef char* message_encode(const Message* message, uint16_t version, char* into) noexcept nogil:
-    cdef char* at = into + fields_bytes(message, version)
+cdef bint message_encode(const Message* message, uint16_t version, char* into, size_t size) noexcept nogil:
+    cdef Vec[char] out
+    cdef char* at
     cdef const Entry* entry
     cdef uint32_t payload_bytes
     cdef size_t i
+    out.borrow(into, size)
+    if out.extend(fields_bytes(message, version)) == NULL:
+        return False
     into[0] = <char>message.type
     into[1] = 1 if message.reject else 0
     into[2] = 1 if message.snapshot != NULL else 0
@@ -119,17 +126,18 @@ cdef char* message_encode(const Message* message, uint16_t version, char* into) 
     for i in range(message.entries.size):
         entry = &message.entries.data[i]
         payload_bytes = entry_bytes(entry)
+        at = out.extend(ENTRY_HEADER_BYTES)
+        if at == NULL:
+            return False
         wire_put64(at, entry.term)
         wire_put64(at + 8, entry.index)
         wire_put32(at + 16, payload_bytes)
         wire_put32(at + 20, entry.kind)
-        at += ENTRY_HEADER_BYTES
         if payload_bytes:
-            memcpy(at, entry.data.bytes(), payload_bytes)
-            at += payload_bytes
+            out.put(entry.data.bytes(), payload_bytes)
     if message.snapshot != NULL:
-        at = put_snapshot(at, message.snapshot)
-    return at
+        put_snapshot(&out, message.snapshot)
+    return out.is_filled()
 
 
 cdef const char* get_ids(const char* at, uint64_t* ids, int32_t count) noexcept nogil:

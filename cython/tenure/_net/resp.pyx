@@ -12,7 +12,8 @@ The texts of the errors are those that clients know from Redis.
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libc.string cimport memchr, memcpy, memset, strlen
+from libc.stdio cimport snprintf
+from libc.string cimport memchr, memset, strlen
 
 from tenure._core.vec cimport Vec
 
@@ -102,7 +103,7 @@ cdef bint resp_is(const char* text, size_t size, const char* word) noexcept nogi
 # ---------------------------------------------------------------------------------------------------------- requests
 
 cdef RespState fail(RespParser* p, const char* text) noexcept nogil:
-    memcpy(p.error, text, strlen(text) + 1)               # every text below is shorter than the room
+    snprintf(p.error, sizeof(p.error), b"%s", text)
     return RESP_ERROR
 
 
@@ -313,42 +314,46 @@ cdef RespState resp_parse(
 
 # ----------------------------------------------------------------------------------------------------------- replies
 
-cdef bint put(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
-    """The caller has reserved room."""
-    if size:
-        memcpy(out.data + out.size, bytes, size)
-    out.size += size
-    return True
+cdef enum:
+    MAX_HEAD_BYTES = 21         # a mark and a signed number of 64 bits
 
 
-cdef bint put_head(Vec[char]* out, char mark, int64_t number, size_t room) noexcept nogil:
-    """A mark, a number and a line end, with room for `room` more bytes after them."""
-    if not out.reserve(out.size + room + 24):
+cdef inline bint end_line(Vec[char]* out) noexcept nogil:
+    out.put(b"\r\n", 2)
+    return not out.failed
+
+
+cdef bint put_head(Vec[char]* out, char mark, int64_t number, size_t following) noexcept nogil:
+    """A mark, a number and a line end. It also reserves the `following` bytes, so that no reply is left half written."""
+    cdef char* head = out.extend(MAX_HEAD_BYTES) if out.reserve(out.size + MAX_HEAD_BYTES + 2 + following) else NULL
+    if head == NULL:
         return False
-    out.data[out.size] = mark
-    out.size += 1
-    out.size += resp_format(number, out.data + out.size)
-    return put(out, b"\r\n", 2)
+    head[0] = mark
+    out.size -= MAX_HEAD_BYTES - 1 - resp_format(number, head + 1)
+    return end_line(out)
 
 
 cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
-    return out.reserve(out.size + size) and put(out, bytes, size)
+    return out.append(bytes, size)
 
 
 cdef bint emit_simple(Vec[char]* out, const char* text) noexcept nogil:
     cdef size_t size = strlen(text)
-    return out.reserve(out.size + size + 3) and put(out, b"+", 1) and put(out, text, size) and put(out, b"\r\n", 2)
+    if not out.reserve(out.size + size + 3):
+        return False
+    out.put_byte(c"+")
+    out.put(text, size)
+    return end_line(out)
 
 
 cdef bint emit_error(Vec[char]* out, const char* text, size_t size) noexcept nogil:
     cdef size_t i
     if not out.reserve(out.size + size + 3):
         return False
-    put(out, b"-", 1)
+    out.put_byte(c"-")
     for i in range(size):
-        out.data[out.size] = c" " if text[i] == c"\r" or text[i] == c"\n" else text[i]
-        out.size += 1
-    return put(out, b"\r\n", 2)
+        out.put_byte(c" " if text[i] == c"\r" or text[i] == c"\n" else text[i])
+    return end_line(out)
 
 
 cdef bint emit_integer(Vec[char]* out, int64_t value) noexcept nogil:
@@ -356,7 +361,10 @@ cdef bint emit_integer(Vec[char]* out, int64_t value) noexcept nogil:
 
 
 cdef bint emit_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
-    return put_head(out, c"$", <int64_t>size, size + 2) and put(out, bytes, size) and put(out, b"\r\n", 2)
+    if not put_head(out, c"$", <int64_t>size, size + 2):
+        return False
+    out.put(bytes, size)
+    return end_line(out)
 
 
 cdef bint emit_nil(Vec[char]* out, int32_t protocol) noexcept nogil:
@@ -380,10 +388,11 @@ cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nog
 cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil:
     if protocol != 3:
         return emit_bulk(out, bytes, size)
-    return (
-        put_head(out, c"=", <int64_t>size + 4, size + 6) and put(out, b"txt:", 4) and put(out, bytes, size)
-        and put(out, b"\r\n", 2)
-    )
+    if not put_head(out, c"=", <int64_t>size + 4, size + 6):
+        return False
+    out.put(b"txt:", 4)
+    out.put(bytes, size)
+    return end_line(out)
 
 
 # ------------------------------------------------------------------------------------------------------- Python edge

@@ -16,6 +16,7 @@ from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close,
     errno,
 )
+from tenure._core.vec cimport Vec
 from tenure._net.buffer cimport (
     Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
 )
@@ -391,9 +392,8 @@ cdef bint transport_send(Transport* t, uint32_t group, const Message* message) n
     cdef uint16_t version = peer.outbound.version if peer != NULL and peer.outbound != NULL else <uint16_t>PROTOCOL_VERSION_MAX
     cdef uint64_t bytes = FRAME_HEADER_BYTES + message_bytes(message, version)
     cdef char* into = frame_begin(t, peer, bytes)
-    if into == NULL:
+    if into == NULL or not message_encode(message, version, into + FRAME_HEADER_BYTES, bytes - FRAME_HEADER_BYTES):
         return False
-    message_encode(message, version, into + FRAME_HEADER_BYTES)
     frame_end(peer, into, FRAME_MESSAGE, group, bytes)
     return True
 
@@ -404,12 +404,14 @@ cdef bint transport_send_data(
     cdef Peer* to = find_peer(t, peer)
     cdef uint64_t bytes = FRAME_HEADER_BYTES + <uint64_t>head_size + body_size
     cdef char* into = frame_begin(t, to, bytes)
+    cdef Vec[char] payload
     if into == NULL:
         return False
-    if head_size:
-        memcpy(into + FRAME_HEADER_BYTES, head, head_size)
-    if body_size:
-        memcpy(into + FRAME_HEADER_BYTES + head_size, body, body_size)
+    payload.borrow(into + FRAME_HEADER_BYTES, bytes - FRAME_HEADER_BYTES)
+    payload.put(head, head_size)
+    payload.put(body, body_size)
+    if not payload.is_filled():
+        return False
     frame_end(to, into, FRAME_DATA, kind, bytes)
     return True
 

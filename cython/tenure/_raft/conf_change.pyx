@@ -9,9 +9,10 @@ cannot read (a later version, a damaged payload) fails it: it must not guess, an
 """
 
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
-from tenure._core.blob cimport Blob, blob_new
+from tenure._core.blob cimport Blob, blob_begin, blob_finish
+from tenure._core.vec cimport Vec
 from tenure._raft.types cimport (
     CHANGE_ADD_LEARNER,
     ENTRY_CONF_CHANGE,
@@ -35,10 +36,10 @@ cdef enum:
     CHANGE_BYTES = 12
 
 
-cdef void put_number(char* at, uint64_t number, int32_t width) noexcept nogil:
+cdef void put_number(Vec[char]* out, uint64_t number, int32_t width) noexcept nogil:
     cdef int32_t i
     for i in range(width):
-        at[i] = <char>(number >> (8 * i))
+        out.put_byte(<char>(number >> (8 * i)))
 
 
 cdef uint64_t get_number(const char* at, int32_t width) noexcept nogil:
@@ -69,32 +70,30 @@ cdef Blob* conf_change_encode(const ConfChange* change, int* code) noexcept nogi
     cdef const MemberChange* each
     cdef uint32_t size = HEADER_BYTES
     cdef Blob* blob
-    cdef char* at
+    cdef Vec[char] out
     cdef int32_t i
     code[0] = OK
     if change.count == 0:
         return NULL
     for i in range(change.count):
         size += CHANGE_BYTES + change.changes[i].context_bytes
-    blob = blob_new(NULL, size)
+    blob = blob_begin(&out, size)
     if blob == NULL:
         code[0] = ERR_MEMORY
         return NULL
-    at = blob.bytes()
-    at[0] = VERSION
-    at[1] = <char>change.transition
-    put_number(at + 2, <uint64_t>change.count, 2)
-    at += HEADER_BYTES
+    out.put_byte(VERSION)
+    out.put_byte(<char>change.transition)
+    put_number(&out, <uint64_t>change.count, 2)
     for i in range(change.count):
         each = &change.changes[i]
-        put_number(at, each.id, 8)
-        at[8] = <char>each.kind
-        at[9] = 0
-        put_number(at + 10, each.context_bytes, 2)
-        at += CHANGE_BYTES
-        if each.context_bytes:
-            memcpy(at, each.context, each.context_bytes)
-            at += each.context_bytes
+        put_number(&out, each.id, 8)
+        out.put_byte(<char>each.kind)
+        out.put_byte(0)
+        put_number(&out, each.context_bytes, 2)
+        out.put(each.context, each.context_bytes)
+    blob = blob_finish(blob, &out)
+    if blob == NULL:
+        code[0] = ERR_MEMORY
     return blob
 
 

@@ -13,7 +13,8 @@ one.
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_release
+from tenure._core.vec cimport Vec
 from tenure._raft.changer cimport configuration_is_sane, ids_contain
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, guard_on
 from tenure._raft.log cimport log_last_index, log_last_term, log_term
@@ -168,19 +169,17 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
 
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil:
     cdef uint16_t counts[2]
-    cdef Blob* blob = blob_new(
-        NULL, <uint32_t>(HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count)))
-    cdef char* at
+    cdef Vec[char] out
+    cdef Blob* blob = blob_begin(&out, HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count))
     if blob == NULL:
         return NULL
     counts[0] = <uint16_t>founders.voters_count
     counts[1] = <uint16_t>founders.learners_count
-    at = blob.bytes()
-    memcpy(at, &nonce, 8)
-    memcpy(at + 8, counts, 4)
-    memcpy(at + HEADER_BYTES, founders.voters, 8 * <size_t>counts[0])
-    memcpy(at + HEADER_BYTES + 8 * counts[0], founders.learners, 8 * <size_t>counts[1])
-    return blob
+    out.put(&nonce, 8)
+    out.put(counts, 4)
+    out.put(founders.voters, 8 * <size_t>counts[0])
+    out.put(founders.learners, 8 * <size_t>counts[1])
+    return blob_finish(blob, &out)
 
 
 cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil:

@@ -827,11 +827,9 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
     if done == 0:
         return r.failed
     memset(&own, 0, sizeof(own))
-    if not own.reserve(done):
+    if not own.append(r.self_messages.data, done):
         raft_fail(r, ERR_MEMORY)
         return ERR_MEMORY
-    memcpy(own.data, r.self_messages.data, done * sizeof(SelfMessage))
-    own.size = done
     r.self_messages.remove(0, done)
     for i in range(done):
         raft_step(r, &own.data[i].message, now_ns)

@@ -166,14 +166,17 @@ cdef const char* type_name(uint32_t type) noexcept nogil:
 
 cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil:
     cdef uint64_t bytes = 0, i
-    cdef char* at
+    cdef const char* at
     for i in range(keys.size):
         bytes += keys.data[i].size
     if not copies.reserve(bytes + 1):
         return False
+    for i in range(keys.size):
+        copies.put(keys.data[i].bytes, keys.data[i].size)
+    if copies.failed:
+        return False
     at = copies.data
     for i in range(keys.size):
-        memcpy(at, keys.data[i].bytes, keys.data[i].size)
         keys.data[i].bytes = at
         at += keys.data[i].size
     return True

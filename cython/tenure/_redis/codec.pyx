@@ -42,7 +42,8 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
             if <size_t>keys[i].size != <size_t>len(word):
                 raise OverflowError("an argument is longer than 32 bits can say")
         request = PyBytes_FromStringAndSize(NULL, request_size(database, keys, count))
-        request_write(request, protocol, database, keys, count)
+        if not request_write(request, len(request), protocol, database, keys, count):
+            raise SystemError("a request was measured wrongly")
         return request
     finally:
         if keys != few:

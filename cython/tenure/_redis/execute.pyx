@@ -18,41 +18,45 @@ cdef enum:
 
 # ------------------------------------------------------------------------------------------------------------- checks
 
-cdef uint32_t shown(char* text, uint32_t at, const char* bytes, uint32_t size) noexcept nogil:
+cdef void show(Vec[char]* text, const char* bytes, size_t size=SHOWN_BYTES) noexcept nogil:
     """Up to the first zero byte."""
-    cdef uint32_t i = 0
-    while i < size and bytes[i] != 0:
-        text[at + i] = bytes[i]
+    cdef size_t i = 0
+    while i < min(size, <size_t>SHOWN_BYTES) and bytes[i] != 0:
         i += 1
-    return at + i
+    text.put(bytes, i)
 
 
 cdef void refuse_unknown(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil:
     """Reply with Redis's error, quoting only the beginning of the request."""
-    cdef char text[512]
-    cdef uint32_t size = 0, begun, i
-    size = shown(text, size, b"ERR unknown command '", 21)
-    size = shown(text, size, arguments[0].bytes, min(arguments[0].size, <uint32_t>SHOWN_BYTES))
-    size = shown(text, size, b"', with args beginning with: ", 29)
-    begun = size
+    cdef char memory[512]
+    cdef Vec[char] text
+    cdef size_t limit, i
+    text.borrow(memory, sizeof(memory))
+    show(&text, b"ERR unknown command '")
+    show(&text, arguments[0].bytes, arguments[0].size)
+    show(&text, b"', with args beginning with: ")
+    limit = text.size + SHOWN_BYTES
     for i in range(1, count):
-        if size - begun >= SHOWN_BYTES:
+        if text.size >= limit:
             break
-        size = shown(text, size, b"'", 1)
-        size = shown(text, size, arguments[i].bytes, min(arguments[i].size, SHOWN_BYTES - (size - 1 - begun)))
-        size = shown(text, size, b"' ", 2)
-    emit_error(reply, text, size)
+        show(&text, b"'")
+        show(&text, arguments[i].bytes, min(<size_t>arguments[i].size, limit + 1 - text.size))
+        show(&text, b"' ")
+    emit_error(reply, text.data, text.size)
 
 
 cdef void refuse_subcommand(const char* container, Key word, Vec[char]* reply) noexcept nogil:
-    cdef char text[512]
-    cdef uint32_t size = shown(text, 0, b"ERR unknown subcommand '", 24), i
-    size = shown(text, size, word.bytes, min(word.size, <uint32_t>SHOWN_BYTES))
-    size = shown(text, size, b"'. Try ", 7)
-    for i in range(<uint32_t>strlen(container)):
-        text[size] = container[i] - 32      # names are lower-case letters
-        size += 1
-    emit_error(reply, text, shown(text, size, b" HELP.", 6))
+    cdef char memory[512]
+    cdef Vec[char] text
+    cdef size_t i
+    text.borrow(memory, sizeof(memory))
+    show(&text, b"ERR unknown subcommand '")
+    show(&text, word.bytes, word.size)
+    show(&text, b"'. Try ")
+    for i in range(strlen(container)):
+        text.put_byte(container[i] - 32)    # names are lower-case letters
+    show(&text, b" HELP.")
+    emit_error(reply, text.data, text.size)
 
 
 cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil:

@@ -20,9 +20,10 @@ from tenure._store.node cimport Key
 
 # Null without memory.
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
-# The same in two steps, for a caller that has its own memory.
+# The same in two steps, for a caller that has its own memory. False: the request does not have `size` bytes.
 cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
-cdef void request_write(char* into, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
+cdef bint request_write(
+    char* into, size_t size, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcept nogil
 
 # The pieces of a transaction, by appending. False without memory.

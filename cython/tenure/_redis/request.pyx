@@ -2,9 +2,9 @@
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
-from libc.string cimport memcmp, memcpy, memset, strlen
+from libc.string cimport memcmp, memset, strlen
 
-from tenure._core.blob cimport Blob, blob_new
+from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new, blob_release
 from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
 )
@@ -43,25 +43,25 @@ cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t cou
     return size
 
 
-cdef void request_write(char* into, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+cdef bint request_write(
+        char* into, size_t size, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
     cdef Vec[char] out
     cdef uint32_t i
-    memset(&out, 0, sizeof(out))
-    out.data = into                             # all of it fits: nothing grows
-    out.data[0] = LANGUAGE_REDIS
-    out.data[1] = <char>protocol
-    out.size = 2
+    out.borrow(into, size)
+    out.put_byte(LANGUAGE_REDIS)
+    out.put_byte(<char>protocol)
     put_number(&out, database)
     put_number(&out, count)
     for i in range(count):
         put_bytes(&out, arguments[i])
+    return out.is_filled()
 
 
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef uint64_t size = request_size(database, arguments, count)
-    cdef Blob* request = blob_new(NULL, <uint32_t>size) if size <= <uint64_t>UINT32_MAX - sizeof(Blob) else NULL
-    if request != NULL:
-        request_write(request.bytes(), protocol, database, arguments, count)
+    cdef Blob* request = blob_new(NULL, request_size(database, arguments, count))
+    if request != NULL and not request_write(request.bytes(), request.size, protocol, database, arguments, count):
+        blob_release(request)
+        return NULL
     return request
 
 
@@ -78,7 +78,7 @@ cdef bint put_watched(Vec[char]* out, uint32_t database, Key key, uint64_t versi
     put_number(out, database)
     put_bytes(out, key)
     put_number(out, version)
-    return True
+    return not out.failed
 
 
 cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcept nogil:
@@ -89,7 +89,7 @@ cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcep
     bytes.size = <uint32_t>size
     put_number(out, PART_REPLY)
     put_bytes(out, bytes)
-    return True
+    return not out.failed
 
 
 cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
@@ -104,7 +104,7 @@ cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* argumen
     put_number(out, count)
     for i in range(count):
         put_bytes(out, arguments[i])
-    return True
+    return not out.failed
 
 
 cdef Blob* transaction_new(
@@ -112,23 +112,16 @@ cdef Blob* transaction_new(
         uint32_t parts_count) noexcept nogil:
     cdef uint64_t size = 2 + number_bytes(watched_count) + number_bytes(parts_count) + watched.size + parts.size
     cdef Vec[char] out
-    cdef Blob* request = NULL
-    if size <= <uint64_t>UINT32_MAX - sizeof(Blob):
-        request = blob_new(NULL, <uint32_t>size)
+    cdef Blob* request = blob_begin(&out, size)
     if request == NULL:
         return NULL
-    memset(&out, 0, sizeof(out))
-    out.data = request.bytes()                  # all of it fits: nothing grows
-    out.data[0] = LANGUAGE_REDIS
-    out.data[1] = <char>(protocol | IS_TRANSACTION)
-    out.size = 2
+    out.put_byte(LANGUAGE_REDIS)
+    out.put_byte(<char>(protocol | IS_TRANSACTION))
     put_number(&out, watched_count)
     put_number(&out, parts_count)
-    if watched.size:
-        memcpy(out.data + out.size, watched.data, watched.size)
-    if parts.size:
-        memcpy(out.data + out.size + watched.size, parts.data, parts.size)
-    return request
+    out.put(watched.data, watched.size)
+    out.put(parts.data, parts.size)
+    return blob_finish(request, &out)
 
 
 # --------------------------------------------------------------------------------------------------------- evaluating

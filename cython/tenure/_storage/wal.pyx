@@ -73,15 +73,6 @@ cdef enum:
 
 # ---- laying out records ----
 
-cdef bint put(Vec[char]* into, const void* data, size_t size) noexcept nogil:
-    if not into.reserve(into.size + size):
-        return False
-    if size:
-        memcpy(into.data + into.size, data, size)
-    into.size += size
-    return True
-
-
 cdef bint put_record(
         Vec[char]* into, uint16_t kind, uint8_t flags, uint8_t entry_kind, uint32_t group,
         const void* head, size_t head_size, const void* data, size_t size) noexcept nogil:
@@ -95,8 +86,8 @@ cdef bint put_record(
     header.entry_kind = entry_kind
     header.group = group
     return (
-        put(into, &header, sizeof(header)) and put(into, head, head_size) and put(into, data, size)
-        and put(into, &zeros, padded(head_size + size) - (head_size + size))
+        into.append(&header, sizeof(header)) and into.append(head, head_size) and into.append(data, size)
+        and into.append(&zeros, padded(head_size + size) - (head_size + size))
     )
 
 
@@ -182,13 +173,11 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     memset(&image, 0, sizeof(image))
     memcpy(&next, wal, sizeof(Wal))     # only positions are changed below; what it owns stays the original's
     path_join(temporary, wal.directory.path, b"wal.new")
-    if (
-            not image.reserve(head) or getrandom(&next.salt, sizeof(next.salt), 0) != sizeof(next.salt)):
+    if image.extend(head) == NULL or getrandom(&next.salt, sizeof(next.salt), 0) != sizeof(next.salt):
         image.release()
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, temporary)
-    memset(image.data, 0, head)
-    image.size = head
-    if not put_base(wal, &image, &records) or not put(&image, body.data, body.size):
+    memset(image.data, 0, image.size)
+    if not put_base(wal, &image, &records) or not image.append(body.data, body.size):
         image.release()
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, temporary)
     capacity = image.size + sizeof(BatchHeader)
@@ -414,9 +403,9 @@ cdef int reset_batch(Wal* wal) noexcept nogil:
     cdef size_t i
     if wal.batch.capacity > KEPT_BATCH_BYTES:
         wal.batch.release()
-    if not wal.batch.reserve(sizeof(BatchHeader)):
+    wal.batch.clear()
+    if wal.batch.extend(sizeof(BatchHeader)) == NULL:
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
-    wal.batch.size = sizeof(BatchHeader)
     wal.record_count = 0
     wal.has_entries = wal.has_snapshots = False
     for i in range(wal.groups.size):
@@ -530,8 +519,8 @@ cdef int write_or_turn_over(Wal* wal) noexcept nogil:
         return STORAGE_OK if result == 0 else wal_fail_errno(wal, result, wal.tail, wal.path)
     if wal_check_name(wal) != STORAGE_OK:       # the path may lead into another member's directory by now
         return wal.error.code
-    body.data = wal.batch.data + sizeof(BatchHeader)
-    body.size = body.capacity = wal.batch.size - sizeof(BatchHeader)
+    body.borrow(wal.batch.data + sizeof(BatchHeader), wal.batch.size - sizeof(BatchHeader))
+    body.size = body.capacity
     result = begin_segment(wal, &body, wal.record_count)
     if result == 0 or wal.error.code != 0:
         return wal.error.code

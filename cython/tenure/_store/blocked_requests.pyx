@@ -2,7 +2,8 @@
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
-from libc.string cimport memcmp, memcpy
+from libc.string cimport memcmp
+from tenure._core.vec cimport Vec
 
 
 cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
@@ -51,31 +52,32 @@ cdef size_t place_of_key(const BlockedRequests* w, uint64_t digest, uint64_t tic
     return low
 
 
-cdef char* keep(char* at, Key* into, Key bytes) noexcept nogil:
-    if bytes.size:
-        memcpy(at, bytes.bytes, bytes.size)
-    into.bytes = at
-    into.size = bytes.size
-    return at + bytes.size
+cdef Key keep(Vec[char]* out, Key bytes) noexcept nogil:
+    cdef Key kept = Key(out.data + out.size, bytes.size)
+    out.put(bytes.bytes, bytes.size)
+    return kept
 
 
 cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogil:
-    cdef size_t size = sizeof(Waiter) + count * sizeof(Key) + note.size
+    cdef size_t size = note.size
     cdef Waiter* waiter
-    cdef char* at
+    cdef Vec[char] out
     cdef uint32_t i
     for i in range(count):
         size += keys[i].size
-    waiter = <Waiter*>malloc(size)
+    waiter = <Waiter*>malloc(sizeof(Waiter) + count * sizeof(Key) + size)
     if waiter == NULL:
         return NULL
     waiter.id = 0
     waiter.keys = <Key*>(waiter + 1)
     waiter.count = count
-    at = <char*>(waiter.keys + count)
+    out.borrow(<char*>(waiter.keys + count), size)
     for i in range(count):
-        at = keep(at, &waiter.keys[i], keys[i])
-    keep(at, &waiter.note, note)
+        waiter.keys[i] = keep(&out, keys[i])
+    waiter.note = keep(&out, note)
+    if out.failed:
+        free(waiter)
+        return NULL
     return waiter
 
 

@@ -1,12 +1,11 @@
 """The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
 first. A string is its size followed by its bytes.
 
-Writing appends to an array that has room (`room_for`); reading stops at the end of what it was given and sets `bad`,
+Writing appends to reserved memory, as `Vec.put` does. Reading stops at the end of what it was given and sets `bad`,
 whatever the bytes are.
 """
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
-from libc.string cimport memcpy
 
 from tenure._core.vec cimport Vec
 from tenure._store.node cimport Key
@@ -30,18 +29,14 @@ cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
 
 cdef inline void put_number(Vec[char]* out, uint64_t number) noexcept nogil:
     while number >= 0x80:
-        out.data[out.size] = <char>(number | 0x80)
-        out.size += 1
+        out.put_byte(<char>(number | 0x80))
         number >>= 7
-    out.data[out.size] = <char>number
-    out.size += 1
+    out.put_byte(<char>number)
 
 
 cdef inline void put_bytes(Vec[char]* out, Key bytes) noexcept nogil:
     put_number(out, bytes.size)
-    if bytes.size:
-        memcpy(out.data + out.size, bytes.bytes, bytes.size)
-    out.size += bytes.size
+    out.put(bytes.bytes, bytes.size)
 
 
 cdef inline Reader reader_of(const char* bytes, size_t size) noexcept nogil:

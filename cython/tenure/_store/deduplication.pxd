@@ -35,10 +35,9 @@ highest number has the highest `below`. It shows which requests are finished, an
 session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
 """
 
-from libc.stdint cimport UINT32_MAX, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._core.blob cimport Blob, blob_new, blob_retain
+from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_retain
 from tenure._core.vec cimport Vec
 from tenure._store.codec cimport Reader, put_number, reader_of, take_number
 
@@ -73,17 +72,28 @@ cdef inline bint is_padded(const char* end) noexcept nogil:
     return (end - 1)[0] == 0 and ((end - 2)[0] & 0x80) != 0
 
 
-cdef inline void pad(char* end) noexcept nogil:
-    """Pad the number that ends here, by writing one more byte."""
-    (end - 1)[0] |= <char>0x80
-    end[0] = 0
+cdef inline void pad(Vec[char]* out) noexcept nogil:
+    """Pad the number that was written last, by writing one more byte."""
+    if not out.failed:
+        out.data[out.size - 1] |= <char>0x80
+    out.put_byte(0)
 
 
-cdef inline void copy_padded(char* into, const char* request, uint32_t size, uint32_t end) noexcept nogil:
+cdef inline void put_padded(Vec[char]* out, const char* request, uint32_t size, uint32_t end) noexcept nogil:
     """Copy a request, and pad its number that ends at the offset `end`. The copy is one byte longer."""
-    memcpy(into, request, end)
-    pad(into + end)
-    memcpy(into + end + 1, request + end, size - end)
+    out.put(request, end)
+    pad(out)
+    out.put(request + end, size - end)
+
+
+cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) noexcept nogil:
+    """The same as a blob. Null without memory."""
+    cdef Vec[char] out
+    cdef Blob* padded = blob_begin(&out, <size_t>size + 1)
+    if padded == NULL:
+        return NULL
+    put_padded(&out, request, size, end)
+    return blob_finish(padded, &out)
 
 
 cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
@@ -100,40 +110,31 @@ cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept
 cdef inline Blob* dedup_repetition(Blob* request) noexcept nogil:
     """A new reference to the request as it is sent again. Null without memory."""
     cdef uint32_t end = offset_of_mark(request.bytes(), request.size)
-    cdef Blob* marked
-    if end == 0:
-        return blob_retain(request)
-    marked = blob_new(NULL, request.size + 1)
-    if marked != NULL:
-        copy_padded(marked.bytes(), request.bytes(), request.size, end)
-    return marked
+    return padded_new(request.bytes(), request.size, end) if end else blob_retain(request)
 
 
 cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below, bint repeated) noexcept nogil:
-    """Write the header that precedes the request, and return its size. `into` must have room for it."""
+    """Write the header that precedes the request into MAX_HEAD_BYTES. Returns its size; 0: it does not fit."""
     cdef Vec[char] out
-    memset(&out, 0, sizeof(out))
-    out.data = into
-    into[0] = HEAD_NAME
-    memcpy(into + 1, &session, sizeof(session))
-    out.size = HEAD_BYTES
+    out.borrow(into, MAX_HEAD_BYTES)
+    out.put_byte(HEAD_NAME)
+    out.put(&session, sizeof(session))
     put_number(&out, number)
     put_number(&out, below)
     if repeated:
-        pad(into + out.size)
-        out.size += 1
-    return <uint32_t>out.size
+        pad(&out)
+    return 0 if out.failed else <uint32_t>out.size
 
 
 cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noexcept nogil:
-    """Null without memory."""
-    cdef Blob* whole = NULL
-    if <uint64_t>request.size + size <= <uint64_t>UINT32_MAX - sizeof(Blob):
-        whole = blob_new(NULL, request.size + size)
-    if whole != NULL:
-        memcpy(whole.bytes(), head, size)
-        memcpy(whole.bytes() + size, request.bytes(), request.size)
-    return whole
+    """Null without memory, or without a header."""
+    cdef Vec[char] out
+    cdef Blob* whole = blob_begin(&out, <size_t>request.size + size) if size else NULL
+    if whole == NULL:
+        return NULL
+    out.put(head, size)
+    out.put(request.bytes(), request.size)
+    return blob_finish(whole, &out)
 
 
 cdef inline Blob* dedup_new(uint64_t session, uint64_t number, uint64_t below, bint repeated, Blob* request) noexcept nogil:

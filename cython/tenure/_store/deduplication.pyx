@@ -68,9 +68,9 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     in_order(number, order)
     name.bytes = order
     name.size = sizeof(order)
-    if not answer.reserve(answer.size + sizeof(below)):
+    if answer.failed or not answer.append(&below, sizeof(below)):
         return False
-    memcpy(answer.data + answer.size, &below, sizeof(below))        # appended only while the answer is being stored
+    answer.size -= sizeof(below)        # it belongs only to the stored answer
     value.bytes = answer.data + skipped
     value.size = <uint32_t>(answer.size - skipped + sizeof(below))
     if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
@@ -151,9 +151,7 @@ cdef bint take_kept(const Store* s, Key key, uint64_t number, Vec[char]* answer)
     name.size = sizeof(order)
     if item == NULL or not element_find(s.versions.base, item, name, &kept):
         return False
-    if answer.reserve(kept.value.size):
-        answer.size = kept.value.size - sizeof(uint64_t)
-        memcpy(answer.data, kept.value.bytes, answer.size)
+    answer.assign(kept.value.bytes, kept.value.size - sizeof(uint64_t))
     return True
 
 
@@ -252,6 +250,8 @@ def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not 
     """Encode a deduplicated request: number `number` of a session that has all outcomes below `below`."""
     cdef char head[MAX_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below, False)
+    if size == 0:
+        raise SystemError("the header of a request was measured wrongly")
     return head[:size] + request
 
 

@@ -6,7 +6,7 @@ in pieces that are cut anywhere: an incomplete record waits for the next.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcmp, memcpy, memmove, memset
+from libc.string cimport memcmp, memcpy, memset
 
 from tenure._store.changes cimport MAX_VALUE
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
@@ -62,8 +62,7 @@ cdef void dump_free(Dump* d) noexcept nogil:
 cdef bint put_head(Dump* d, Vec[char]* out) noexcept nogil:
     if not out.reserve(out.size + MAGIC_BYTES + FIELDS_BYTES):
         return False
-    memcpy(out.data + out.size, MAGIC, MAGIC_BYTES)
-    out.size += MAGIC_BYTES
+    out.put(MAGIC, MAGIC_BYTES)
     # without an offset, write the old format, which members of older builds can read
     put_number(out, FORMAT_WITH_DATE if d.hold.root.offset_ms else FORMAT)
     put_number(out, d.hold.root.version)
@@ -80,8 +79,7 @@ cdef bint put_end(Dump* d, Vec[char]* out) noexcept nogil:
     if not out.reserve(out.size + 1 + 8):
         return False
     put_number(out, 0)
-    memcpy(out.data + out.size, &digest, 8)
-    out.size += 8
+    out.put(&digest, 8)
     d.over = True
     return True
 
@@ -142,8 +140,8 @@ cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil:
         if d.database < KEYSPACES:
             cursor_first(&d.cursor, d.versions.base, d.hold.root.databases[d.database].keys)
             continue
-        return DUMP_END if put_end(d, out) else DUMP_NO_MEMORY
-    return DUMP_MORE
+        return DUMP_END if put_end(d, out) and not out.failed else DUMP_NO_MEMORY
+    return DUMP_NO_MEMORY if out.failed else DUMP_MORE
 
 
 # -------------------------------------------------------------------------------------------------------------- loads
@@ -270,11 +268,8 @@ cdef int take_key(Load* load, Reader* r) noexcept nogil:
         return DUMP_MORE
     load.type = <uint32_t>type
     load.end_ms = <int64_t>end
-    load.key.clear()
-    if not load.key.reserve(key.size + 1):
+    if not load.key.assign(key.bytes, key.size):
         return DUMP_NO_MEMORY
-    memcpy(load.key.data, key.bytes, key.size)
-    load.key.size = key.size
     if load.elements:
         return DUMP_MORE
     if not put_empty(load):
@@ -325,10 +320,8 @@ cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
     cdef int code = DUMP_MORE
     if size == 0:
         return DUMP_MALFORMED if load.bad else DUMP_MORE
-    if not load.waiting.reserve(load.waiting.size + size):
+    if not load.waiting.append(bytes, size):
         return DUMP_NO_MEMORY
-    memcpy(load.waiting.data + load.waiting.size, bytes, size)
-    load.waiting.size += size
     r.at = whole = load.waiting.data
     r.end = r.at + load.waiting.size
     r.bad = False
@@ -339,8 +332,8 @@ cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
             load.stage = stage
             break
         whole = r.at
-    load.waiting.size = r.end - whole
-    memmove(load.waiting.data, whole, load.waiting.size)
+    if whole != load.waiting.data:
+        load.waiting.remove(0, whole - load.waiting.data)
     if load.waiting.size > <size_t>MAX_VALUE * 2:
         load.bad = True            # no valid record is that long
     return DUMP_MALFORMED if load.bad else code

@@ -58,7 +58,7 @@ cdef void begin_atomic_write(Head* h) noexcept nogil:
     if h.written == NULL:
         return
     if h.written.size == 0:
-        h.written.size = BLOB_HEADER_BYTES
+        h.written.failed |= h.written.extend(BLOB_HEADER_BYTES) == NULL
         put_number(h.written, ENTRY_FORMAT)
     put_number(h.written, EFFECT_ATOMIC_WRITE)
     if <uint64_t>h.now_ms > h.versions.head.time_ms:
@@ -556,10 +556,8 @@ cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t
         room = drop_element(h, field_ends_of(database), key, field)
     else:
         memset(&member, 0, sizeof(member))
-        room = member.reserve(FRONT_BYTES + <size_t>field.size)
+        room = member.append(&front, FRONT_BYTES) and member.append(field.bytes, field.size)
         if room:
-            memcpy(member.data, &front, FRONT_BYTES)
-            memcpy(member.data + FRONT_BYTES, field.bytes, field.size)
             room = put_element(
                 h, field_ends_of(database), key, TYPE_SORTED_SET, Key(member.data, FRONT_BYTES + field.size), NOTHING)
         member.release()

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcpy, memset, strchr, strcmp, strlen
+from libc.string cimport memset, strchr, strcmp, strlen
 
 from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
 from tenure._store.codec cimport Reader, reader_of, take_bytes, take_number
@@ -66,28 +66,20 @@ cdef bint event_flags_set(Head* h, Key letters) noexcept nogil:
     return True
 
 
+cdef bint publish(Head* h, const char* kind, uint32_t database, Key name, Key text) noexcept nogil:
+    cdef char prefix[32]
+    snprintf(prefix, sizeof(prefix), b"__%s@%u__:", kind, database)
+    return h.packed.assign(prefix, strlen(prefix)) and h.packed.append(name.bytes, name.size) and put_message(
+        h, 0, Key(h.packed.data, <uint32_t>h.packed.size), text)
+
+
 cdef bint put_event(Head* h, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
-    cdef Key channel, text
-    cdef int size
     if not h.event_flags & event_class or database == OWN_DATABASE:
         return True
-    text.bytes = event
-    text.size = <uint32_t>strlen(event)
-    if not h.packed.reserve(key.size + text.size + 32):
+    cdef Key text = Key(event, <uint32_t>strlen(event))
+    if h.event_flags & NOTIFY_BY_KEY and not publish(h, b"keyspace", database, key, text):
         return False
-    channel.bytes = h.packed.data
-    if h.event_flags & NOTIFY_BY_KEY:
-        size = snprintf(h.packed.data, 32, b"__keyspace@%u__:", database)
-        memcpy(h.packed.data + size, key.bytes, key.size)
-        channel.size = <uint32_t>size + key.size
-        if not put_message(h, 0, channel, text):
-            return False
-    if h.event_flags & NOTIFY_BY_EVENT:
-        size = snprintf(h.packed.data, 32, b"__keyevent@%u__:", database)
-        memcpy(h.packed.data + size, event, text.size)
-        channel.size = <uint32_t>size + text.size
-        return put_message(h, 0, channel, key)
-    return True
+    return not h.event_flags & NOTIFY_BY_EVENT or publish(h, b"keyevent", database, text, key)
 
 
 cdef struct KeyChange:
@@ -120,7 +112,7 @@ cdef inline bint continues(const KeyChange* change, const KeyChange* previous) n
 
 
 cdef bint put_change_events(Head* h, uint32_t event_class, const char* event) noexcept nogil:
-    cdef Reader r = reader_of(h.changed.data, h.changed.size)
+    cdef Reader r = reader_of(h.changed.data, 0 if h.changed.failed else h.changed.size)
     cdef KeyChange change, previous
     cdef bint room = True
     memset(&previous, 0, sizeof(previous))

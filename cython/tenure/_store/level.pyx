@@ -40,14 +40,14 @@ cdef void write(Store* s) noexcept nogil:
     cdef char bytes[3 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key value
-    memset(&out, 0, sizeof(out))
-    out.data = bytes
+    out.borrow(bytes, sizeof(bytes))
     put_number(&out, s.level.reached)
     put_number(&out, s.level.tried)
     put_number(&out, s.level.since_ms)
     value.bytes = bytes
     value.size = <uint32_t>out.size
-    put_string(&s.head, OWN_DATABASE, PLACE, NEVER, value)
+    if not out.failed:
+        put_string(&s.head, OWN_DATABASE, PLACE, NEVER, value)
     s.level_differs = False
 
 

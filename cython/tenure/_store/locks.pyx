@@ -67,18 +67,16 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uin
     cdef char stored[24 + MAX_NOTE]
     cdef char name[ANSWER_KEY_BYTES]
     cdef Held held
-    cdef Key value
+    cdef Vec[char] value
     blocked_touch(&s.head.blocked, OWN_DATABASE, answer_key(holder, name))
     held.holder = holder
     held.token = token[0] = s.versions.head.version + (not s.head.begun)       # the version of this atomic write
-    memcpy(stored, &held, sizeof(held))
-    value.bytes = stored
-    value.size = sizeof(held)
+    value.borrow(stored, sizeof(stored))
+    value.put(&held, sizeof(held))
     if note.size:
-        memcpy(stored + 16, &s.head.now_ms, 8)
-        memcpy(stored + 24, note.bytes, note.size)
-        value.size = 24 + note.size
-    return put_string(&s.head, OWN_DATABASE, key, end_ms, value)
+        value.put(&s.head.now_ms, 8)
+        value.put(note.bytes, note.size)
+    return not value.failed and put_string(&s.head, OWN_DATABASE, key, end_ms, Key(value.data, <uint32_t>value.size))
 
 
 cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token) noexcept nogil:
@@ -101,6 +99,7 @@ cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token) noexcept nogil:
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef char name[MAX_NAME + 4]
+    cdef Vec[char] prefixed
     cdef char holder_name[ANSWER_KEY_BYTES]
     cdef uint64_t kind, holder, ttl_ms, patience_ms, token = 0
     cdef int64_t end_ms
@@ -126,10 +125,10 @@ cdef int evaluate_lock(
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
         return EVALUATION_NO_MEMORY
-    memcpy(name, PREFIX, 4)
-    memcpy(name + 4, key.bytes, key.size)
-    key.bytes = name
-    key.size += 4
+    prefixed.borrow(name, sizeof(name))
+    if not prefixed.append(PREFIX, 4) or not prefixed.append(key.bytes, key.size):
+        return EVALUATION_MALFORMED
+    key = Key(prefixed.data, <uint32_t>prefixed.size)
     padded = is_padded(r.end)
     is_repetition = kind == LOCK_TAKE and padded
     is_withdrawal = kind == LOCK_GIVE_BACK and (padded or patience_ms != 0)
@@ -184,8 +183,7 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
     key_of(name, &key)
     if key.size > MAX_NAME or len(note) > MAX_NOTE:
         raise ValueError(f"a lock's name has at most {MAX_NAME} bytes, and its note {MAX_NOTE}")
-    memset(&out, 0, sizeof(out))
-    out.data = head
+    out.borrow(head, sizeof(head))
     put_number(&out, LANGUAGE_LOCK)
     put_number(&out, <uint64_t>kind)
     put_bytes(&out, key)
@@ -196,6 +194,8 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
         key_of(note, &key)
         put_bytes(&out, key)
         put_number(&out, 0)
+    if out.failed:
+        raise SystemError("a request for a lock was measured wrongly")
     return out.data[:out.size]
 
 

@@ -62,14 +62,13 @@ cdef bint write_record(Head* h, const Record* record) noexcept nogil:
     cdef uint32_t i
     if record.changed == 0 and record.marked == 0:
         return drop_key(h, OWN_DATABASE, RECORD_KEY)
-    memset(&out, 0, sizeof(out))
-    out.data = bytes
+    out.borrow(bytes, sizeof(bytes))
     put_number(&out, record.changed)
     put_number(&out, record.marked)
     for i in range(<uint32_t>MEMORY_SETTINGS):
         put_number(&out, record.started[i])
         put_number(&out, record.values[i])
-    return put_string(h, OWN_DATABASE, RECORD_KEY, NEVER, Key(out.data, <uint32_t>out.size))
+    return not out.failed and put_string(h, OWN_DATABASE, RECORD_KEY, NEVER, Key(out.data, <uint32_t>out.size))
 
 
 cdef bint memory_settings_in(

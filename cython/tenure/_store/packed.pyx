@@ -20,14 +20,11 @@ cdef inline uint32_t size_at(const char* bytes, uint32_t* at) noexcept nogil:
     return wide
 
 
-cdef inline char* put_size(char* into, uint32_t size) noexcept nogil:
+cdef inline void put_size(Vec[char]* out, uint32_t size) noexcept nogil:
     cdef uint16_t wide = <uint16_t>size
-    if size < LONG:
-        into[0] = <char>size
-        return into + 1
-    into[0] = <char>LONG
-    memcpy(into + 1, &wide, 2)
-    return into + 3
+    out.put_byte(<char>min(size, <uint32_t>LONG))
+    if size >= LONG:
+        out.put(&wide, 2)
 
 
 cdef uint16_t packed_count(const char* bytes) noexcept nogil:
@@ -62,49 +59,40 @@ cdef bint packed_find(const char* bytes, Key key, uint32_t cut, Place* place) no
     return False
 
 
-cdef inline char* put_element(char* into, const Key* key, const char* value, uint32_t value_size) noexcept nogil:
-    into = put_size(put_size(into, key.size), value_size)
-    memcpy(into, key.bytes, key.size)
-    if value_size:
-        memcpy(into + key.size, value, value_size)
-    return into + key.size + value_size
+cdef inline void put_element(Vec[char]* out, const Key* key, const char* value, uint32_t value_size) noexcept nogil:
+    put_size(out, key.size)
+    put_size(out, value_size)
+    out.put(key.bytes, key.size)
+    out.put(value, value_size)
 
 
 cdef bint packed_change(
         Vec[char]* out, const char* source, uint32_t source_size, const Place* without, const Key* key, const char* value,
         uint32_t value_size, uint64_t digest) noexcept nogil:
-    cdef uint16_t count = packed_count(source) if source_size else 0, left = count
-    cdef uint32_t at = PACKED_HEAD
+    cdef uint16_t count = (packed_count(source) if source_size else 0) + (key != NULL) - (without != NULL)
+    cdef uint32_t at = PACKED_HEAD, copied = PACKED_HEAD
     cdef uint64_t room = max(source_size, <uint32_t>PACKED_HEAD)
     cdef Place place
-    cdef Key here
-    cdef char* into
     if key != NULL:
         room += 6 + <uint64_t>key.size + value_size
     out.clear()
     if not out.reserve(room):
         return False
-    into = out.data + PACKED_HEAD
-    while left:
-        left -= 1
+    out.put(&digest, 8)
+    out.put(&count, 2)
+    while at < source_size:
         place = packed_at(source, at)
         at = packed_next(&place)
         if without != NULL and place.at == without.at:
-            count -= 1
-            continue
-        if key != NULL:
-            here.bytes = source + place.key_at
-            here.size = place.key_size
-            if key_compare(key[0], here) < 0:
-                into = put_element(into, key, value, value_size)
-                key = NULL
-                count += 1
-        memcpy(into, source + place.at, at - place.at)
-        into += at - place.at
+            out.put(source + copied, place.at - copied)
+            copied = at
+        elif key != NULL and key_compare(key[0], Key(source + place.key_at, place.key_size)) < 0:
+            out.put(source + copied, place.at - copied)
+            copied = place.at
+            put_element(out, key, value, value_size)
+            key = NULL
+    if copied < source_size:
+        out.put(source + copied, source_size - copied)
     if key != NULL:
-        into = put_element(into, key, value, value_size)
-        count += 1
-    memcpy(out.data, &digest, 8)
-    memcpy(out.data + 8, &count, 2)
-    out.size = into - out.data
-    return True
+        put_element(out, key, value, value_size)
+    return not out.failed

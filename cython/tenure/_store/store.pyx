@@ -6,7 +6,7 @@ that changes nothing uses no version.
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
@@ -332,9 +332,8 @@ cdef inline const Item* due_field_ends(const Store* s, uint32_t database, Key ke
 
 
 cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
-    if not copy.reserve(<size_t>bytes.size + 1):
+    if not copy.assign(bytes.bytes, bytes.size):
         return False
-    memcpy(copy.data, bytes.bytes, bytes.size)
     bytes.bytes = copy.data
     return True
 
@@ -401,14 +400,14 @@ cdef uint64_t store_entry_bytes(const Store* s) noexcept nogil:
 cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
     cdef Blob* entry = NULL
     cdef uint64_t size = store_entry_bytes(s)
-    if size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
-        pass                    # a blob cannot say this size, and a cut entry would stop every member
+    if s.entry.failed or size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
+        pass                    # a cut entry would stop every member
     elif size >= LARGE_ENTRY_BYTES:
         entry = blob_adopt(s.entry.data, <uint32_t>size)
         memset(&s.entry, 0, sizeof(s.entry))
     elif size:
         entry = blob_new(s.entry.data + BLOB_HEADER_BYTES, <uint32_t>size)
-    failed[0] = size != 0 and entry == NULL
+    failed[0] = (size != 0 or s.entry.failed) and entry == NULL
     return entry
 
 

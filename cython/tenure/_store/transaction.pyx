@@ -208,14 +208,15 @@ cdef bytes packed(list fields):
         else:
             size += number_bytes(field)
     cdef bytes request = PyBytes_FromStringAndSize(NULL, size)
-    memset(&out, 0, sizeof(out))
-    out.data = request
+    out.borrow(request, size)
     for field in fields:
         if type(field) is bytes:
             key_of(field, &key)
             put_bytes(&out, key)
         else:
             put_number(&out, field)
+    if not out.is_filled():
+        raise SystemError("a transaction was measured wrongly")
     return request
 
 

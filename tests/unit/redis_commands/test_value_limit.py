@@ -143,3 +143,12 @@ def test_a_script_is_ended_when_it_has_changed_more_than_an_entry_may_have(store
     reply = store.call(b"EVAL", script, b"0")
     assert reply == b"-ERR a command, script or transaction changes at most %d bytes (max_unit_bytes)\r\n" % LIMIT
     assert store.call(b"DBSIZE") == b":0\r\n"
+
+
+def test_the_size_of_a_stream_entry_is_not_cut_to_32_bits(store):
+    script = b"""
+        local long, fields = string.rep('v', 2^20 - 3), {}
+        for i = 1, 4096 do fields[i] = long end
+        return redis.call('XADD', 'stream', '*', unpack(fields))"""
+    assert store.call(b"EVAL", script, b"0").startswith(refusal(2**32 + 2).rstrip())
+    assert store.call(b"EXISTS", b"stream") == b":0\r\n"

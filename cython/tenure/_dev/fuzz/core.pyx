@@ -183,13 +183,12 @@ cdef const char* judge_sent(const Vec[Message]* messages) noexcept nogil:
         if encoded == NULL:
             return NULL
         again = encoded + size
-        message_encode(&messages.data[i], PROTOCOL_VERSION_MAX, encoded)
-        if message_decode(encoded, size, PROTOCOL_VERSION_MAX, &decoded) != CODEC_OK:
+        if not message_encode(&messages.data[i], PROTOCOL_VERSION_MAX, encoded, size):
+            violation = b"a message is encoded in another number of bytes than was measured"
+        elif message_decode(encoded, size, PROTOCOL_VERSION_MAX, &decoded) != CODEC_OK:
             violation = b"a message that leaves does not decode"
         else:
-            if message_bytes(&decoded, PROTOCOL_VERSION_MAX) == size:
-                message_encode(&decoded, PROTOCOL_VERSION_MAX, again)
-            if message_bytes(&decoded, PROTOCOL_VERSION_MAX) != size or memcmp(encoded, again, size) != 0:
+            if not message_encode(&decoded, PROTOCOL_VERSION_MAX, again, size) or memcmp(encoded, again, size) != 0:
                 violation = b"a message that leaves decodes to another"
             message_release(&decoded)
         free(encoded)

@@ -63,7 +63,7 @@ cdef const char* judge_message(const Message* message, const char* data, size_t 
     encoded = <char*> malloc(measured)
     if encoded == NULL:
         return NULL
-    if message_encode(message, version, encoded) != encoded + measured:
+    if not message_encode(message, version, encoded, measured):
         violation = b"a message is encoded in another number of bytes than was measured"
     elif of_this_build and memcmp(encoded, data, size) != 0:
         violation = b"a decoded message encodes to other bytes"

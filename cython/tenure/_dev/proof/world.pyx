@@ -210,9 +210,7 @@ cdef Message* message_take(Message* message) noexcept nogil:
         message_release(message)
         return NULL
     memcpy(taken, message, sizeof(Message))
-    message.entries.data = NULL
-    message.entries.size = 0
-    message.entries.capacity = 0
+    memset(&message.entries, 0, sizeof(message.entries))
     message.snapshot = NULL
     return taken
 
@@ -223,9 +221,7 @@ cdef Message* message_copy(const Message* message) noexcept nogil:
     if copy == NULL:
         return NULL
     memcpy(copy, message, sizeof(Message))
-    copy.entries.data = NULL
-    copy.entries.size = 0
-    copy.entries.capacity = 0
+    memset(&copy.entries, 0, sizeof(copy.entries))
     copy.snapshot = NULL
     for i in range(message.entries.size):
         if not entries_push(&copy.entries, &message.entries.data[i]):

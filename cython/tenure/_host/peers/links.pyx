@@ -16,7 +16,7 @@ that is heard and cannot be reached at its numeric address is also dialled where
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset, strcmp, strlen
 
-from tenure._core.blob cimport Blob, blob_new
+from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.vec cimport Vec
 from tenure._host.member cimport Member
 from tenure._host.peers.peer_info cimport PeerInfos, Greeting, greeting_make
@@ -332,10 +332,9 @@ cdef Blob* links_peers(
             report.trouble = 0 if statistics.connected else <uint8_t>route.destinations[0].trouble
             report.port = place.port
             report.host_bytes = size
-            memcpy(out.data + out.size, &report, sizeof(report))
-            memcpy(out.data + out.size + sizeof(report), place.host, size)
-            out.size += sizeof(report) + size
-        blob = blob_new(out.data, <uint32_t>out.size)
+            out.put(&report, sizeof(report))
+            out.put(place.host, size)
+        blob = blob_copy(&out)
     out.release()
     return blob
 

@@ -12,7 +12,7 @@ The result is one report of a few hundred bytes, rebuilt every CHECK_NS. Python 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._core.blob cimport Blob, blob_new
+from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.evaluation cimport HEARD_ALL, HEARD_SOME, HEARD_VOTERS
 from tenure._host.peers.roster cimport RosterEntry, roster_find
@@ -254,11 +254,6 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
     return FOUNDS if raft_is_founding(m.raft) else BELONGS
 
 
-cdef void put(Vec[char]* out, const void* bytes, size_t size) noexcept nogil:
-    memcpy(out.data + out.size, bytes, size)
-    out.size += size
-
-
 cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
     """Hide refusals that are normal for a moment: of a host that returns with another directory, until its earlier
     incarnation has certainly ended, and of a joining host, until it is added.
@@ -281,10 +276,10 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
     facts[5] = is_of_another_group(one, m.raft.group_nonce)
     facts[6] = raft_refusal(m.raft, one.id)
     facts[7] = one.greeted
-    put(out, &one.id, 8)
-    put(out, &one.greeting.instance, 8)
-    put(out, &one.there.start_counter, 8)
-    put(out, facts, 8)
+    out.put(&one.id, 8)
+    out.put(&one.greeting.instance, 8)
+    out.put(&one.there.start_counter, 8)
+    out.put(facts, 8)
 
 
 cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
@@ -312,17 +307,17 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
         count = missing_founders(m, missing)
     if situation == FOUNDS and count == 0:
         situation = BELONGS         # all founders are up, so the group is about to start
+    out.clear()
     if not out.reserve(5 + 8 * <size_t>count + 32 * a.all.size):
         return False
-    out.size = 0
-    put(out, &situation, 1)
-    put(out, &count, 2)
-    put(out, missing, 8 * <size_t>count)
+    out.put(&situation, 1)
+    out.put(&count, 2)
+    out.put(missing, 8 * <size_t>count)
     count = <uint16_t>a.all.size
-    put(out, &count, 2)
+    out.put(&count, 2)
     for i in range(a.all.size):
         put_one(out, m, &a.all.data[i])
-    return True
+    return not out.failed
 
 
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -343,7 +338,7 @@ cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept
 
 
 cdef Blob* peer_info_report(const PeerInfos* a) noexcept nogil:
-    return blob_new(a.report.data, <uint32_t>a.report.size)
+    return blob_copy(&a.report)
 
 
 cdef void peer_info_release(PeerInfos* a) noexcept nogil:

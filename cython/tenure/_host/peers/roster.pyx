@@ -16,7 +16,7 @@ roster does not decide membership; the configuration does.
              little-endian, sorted by id
 """
 
-from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._net.resolver cimport NAME_BYTES
@@ -167,27 +167,23 @@ cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil:
 
 cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil:
     cdef const RosterEntry* entry
-    cdef uint8_t version = VERSION
     cdef uint16_t count = <uint16_t>roster.entries.size, length
-    cdef size_t i, at = out.size
-    if not out.reserve(at + HEAD_BYTES + count * (ENTRY_BYTES + ROSTER_ADDRESS_BYTES)):
+    cdef size_t i
+    if not out.reserve(out.size + HEAD_BYTES + count * (ENTRY_BYTES + ROSTER_ADDRESS_BYTES)):
         return False
-    memcpy(out.data + at, &version, 1)
-    memcpy(out.data + at + 1, &count, 2)
-    at += HEAD_BYTES
+    out.put_byte(VERSION)
+    out.put(&count, 2)
     for i in range(count):
         entry = &roster.entries.data[i]
         length = 0
         while entry.address[length] != 0:
             length += 1
-        memcpy(out.data + at, &entry.id, 8)
-        memcpy(out.data + at + 8, &entry.index, 8)
-        memcpy(out.data + at + 16, &entry.start, 8)
-        memcpy(out.data + at + 24, &length, 2)
-        memcpy(out.data + at + ENTRY_BYTES, entry.address, length)
-        at += ENTRY_BYTES + length
-    out.size = at
-    return True
+        out.put(&entry.id, 8)
+        out.put(&entry.index, 8)
+        out.put(&entry.start, 8)
+        out.put(&length, 2)
+        out.put(entry.address, length)
+    return not out.failed
 
 
 cdef bint next_entry(

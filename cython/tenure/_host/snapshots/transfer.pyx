@@ -371,11 +371,9 @@ cdef void store_piece(
     job.snapshot.term = head.term
     job.offset = head.offset
     job.bytes_of = t.download.bytes_of
-    if not job.piece.reserve(size):
+    if not job.piece.append(piece, size):
         snapshot_job_free(job)
         return
-    memcpy(job.piece.data, piece, size)
-    job.piece.size = size
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
         # A piece that was requested twice took longer than the time since the last request, and its second copy delays

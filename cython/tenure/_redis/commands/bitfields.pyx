@@ -204,9 +204,8 @@ cdef void run_on_copy(Call* c, const Vec[Field]* fields) noexcept nogil:
     cdef const Field* f
     cdef Vec[char] copy
     memset(&copy, 0, sizeof(copy))
-    if not changed(c, copy.reserve(<size_t>value.size + 1)):
+    if not changed(c, copy.assign(value.bytes, value.size)):
         return
-    memcpy(copy.data, value.bytes, value.size)
     value.bytes = copy.data
     for i in range(fields.size):
         f = &fields.data[i]

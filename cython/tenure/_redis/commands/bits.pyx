@@ -245,7 +245,7 @@ cdef void bitop(Call* c) noexcept nogil:
             reply_integer(c, 0)
         return
     memset(&result, 0, sizeof(result))
-    if not changed(c, may_have(&c.store.head, c.database, size, 0) and result.reserve(size)):
+    if not changed(c, may_have(&c.store.head, c.database, size, 0) and result.extend(size) != NULL):
         return
     memset(result.data, 0xFF if operation == AND or operation == NOT else 0, size)
     for i in range(3, c.count):

@@ -8,7 +8,7 @@ An interpreter loads a library when one of its functions is called there for the
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdio cimport snprintf
-from libc.string cimport memchr, memcmp, memcpy, memset
+from libc.string cimport memchr, memcmp, memset
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
@@ -221,7 +221,7 @@ cdef bint register(Call* c, Interpreter* i, Key library, Key sha, Vec[char]* reg
         put_bytes(&value, description)
         put_number(&value, take_number(&r))
         put_bytes(&value, sha)
-        done = changed(c, put_element(
+        done = changed(c, not value.failed and put_element(
             &c.store.head, OWN_DATABASE, FUNCTIONS, TYPE_HASH, lower(name, text), key_of(value.data, value.size)))
     value.release()
     return done
@@ -231,11 +231,8 @@ cdef bint put_library(Call* c, Key name, Key sha, Key code) noexcept nogil:
     cdef Vec[char] value
     cdef bint done
     memset(&value, 0, sizeof(value))
-    done = value.reserve(SHA_BYTES + <size_t>code.size)
+    done = value.append(sha.bytes, SHA_BYTES) and value.append(code.bytes, code.size)
     if done:
-        value.size = SHA_BYTES + <size_t>code.size
-        memcpy(value.data, sha.bytes, SHA_BYTES)
-        memcpy(value.data + SHA_BYTES, code.bytes, code.size)
         done = put_element(&c.store.head, OWN_DATABASE, LIBRARIES, TYPE_HASH, name, key_of(value.data, value.size))
     value.release()
     return changed(c, done)

@@ -21,7 +21,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.blob cimport blob_new, blob_retain
+from tenure._core.blob cimport blob_begin, blob_finish, blob_new, blob_retain
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
 from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
@@ -34,7 +34,7 @@ from tenure._redis.call cimport (
 from tenure._redis.table cimport command_of, declare
 from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
 from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
-from tenure._store.deduplication cimport copy_padded, is_padded, offset_of_mark
+from tenure._store.deduplication cimport is_padded, offset_of_mark, padded_new, put_padded
 from tenure._store.effects cimport end_of, key_find
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
@@ -185,12 +185,13 @@ cdef void list_locks(Call* c) noexcept nogil:
     cdef uint64_t count = 0
     cdef const Item* item
     cdef char first[1028]
-    cdef Key name = Key(&first[0], 4)
+    cdef Vec[char] prefixed
     cdef Cursor at
-    memcpy(&first[0], b"lock", 4)
+    prefixed.borrow(first, sizeof(first))
+    prefixed.put(b"lock", 4)
     if in_range:
-        name.size += min(c.arguments[1].size, <uint32_t>(sizeof(first) - 4))       # no name is longer
-        memcpy(first + 4, c.arguments[1].bytes, name.size - 4)
+        prefixed.put(c.arguments[1].bytes, min(<size_t>c.arguments[1].size, sizeof(first) - 4))     # no name is longer
+    cdef Key name = Key(prefixed.data, <uint32_t>prefixed.size)
     cursor_seek(&at, c.base, c.root.databases[<uint32_t>OWN_DATABASE].keys, name)
     item = cursor_item(&at)
     while item != NULL:
@@ -340,7 +341,9 @@ cdef void ask(Call* c, uint64_t ticket) noexcept nogil:
     code = evaluate_in(c.store, ticket, request.bytes, request.size, c.now_ms, &answer)
     said.bytes = answer.data
     said.size = <uint32_t>answer.size
-    if code == EVALUATION_DONE:
+    if answer.failed:
+        c.lost = True
+    elif code == EVALUATION_DONE:
         reply_bulk(c, said)
     elif code == EVALUATION_BLOCKED:
         c.blocked = True
@@ -376,19 +379,18 @@ cdef Blob* call_repetition(Blob* command) noexcept nogil:
     take_number(&r)                         # the database
     if take_number(&r) != 2 or not is_word(take_bytes(&r), b"tenure.call"):
         return blob_retain(command)
-    memset(&out, 0, sizeof(out))
-    out.size = <size_t>(r.at - command.bytes())
+    cdef size_t head_bytes = r.at - command.bytes()
     request = take_bytes(&r)
     end = offset_of_mark(request.bytes, request.size)
     if end == 0:
         return blob_retain(command)
-    marked = blob_new(NULL, <uint32_t>(out.size + number_bytes(request.size + 1) + request.size + 1))
-    if marked != NULL:
-        out.data = marked.bytes()
-        memcpy(out.data, command.bytes(), out.size)
-        put_number(&out, request.size + 1)
-        copy_padded(out.data + out.size, request.bytes, request.size, end)
-    return marked
+    marked = blob_begin(&out, head_bytes + number_bytes(request.size + 1) + request.size + 1)
+    if marked == NULL:
+        return NULL
+    out.put(command.bytes(), head_bytes)
+    put_number(&out, request.size + 1)
+    put_padded(&out, request.bytes, request.size, end)
+    return blob_finish(marked, &out)
 
 
 cdef bint is_error_reply(Blob* answer) noexcept nogil:
@@ -424,9 +426,7 @@ cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
     if is_padded(asked.bytes + asked.size):
         withdrawal = blob_new(asked.bytes, asked.size)
     else:
-        withdrawal = blob_new(NULL, asked.size + 1)
-        if withdrawal != NULL:
-            copy_padded(withdrawal.bytes(), asked.bytes, asked.size, asked.size)
+        withdrawal = padded_new(asked.bytes, asked.size, asked.size)
     if withdrawal != NULL:
         withdrawal.bytes()[1] = LOCK_GIVE_BACK
     return withdrawal

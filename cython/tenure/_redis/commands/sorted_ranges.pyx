@@ -1,7 +1,7 @@
 """Ranges of sorted sets. Every range, whether by rank, score or member, is converted to an interval of ranks."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
@@ -115,11 +115,12 @@ cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint
         return 0
     walk_first(&w, c.base, item)
     walk_element(&w, &first)
-    memcpy(bytes.data, first.key.bytes, SCORE_BYTES)
-    memcpy(bytes.data + SCORE_BYTES, bound.member.bytes, bound.member.size)
-    bytes.data[SCORE_BYTES + bound.member.size] = 0     # with a zero byte appended, it is the smallest greater key
-    key.bytes = bytes.data
-    key.size = SCORE_BYTES + bound.member.size + behind
+    bytes.put(first.key.bytes, SCORE_BYTES)
+    bytes.put(bound.member.bytes, bound.member.size)
+    if behind:
+        bytes.put_byte(0)       # the smallest greater key
+    c.lost = c.lost or bytes.failed
+    key = Key(bytes.data, <uint32_t>bytes.size)
     rank = elements_below(c.base, item, key)
     bytes.release()
     return rank

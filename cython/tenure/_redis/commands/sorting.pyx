@@ -5,7 +5,7 @@ name of a string, or with `->field` after it of a field in a hash.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.string cimport memchr, memcpy, memset
+from libc.string cimport memchr, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
@@ -128,12 +128,11 @@ cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
     if not name.reserve(<size_t>before.size + element.size + behind.size + 1):
         c.lost = True
         return value_of(c, NULL, False, field)
-    memcpy(name.data, before.bytes, before.size)
-    memcpy(name.data + before.size, element.bytes, element.size)
-    memcpy(name.data + before.size + element.size, behind.bytes, behind.size)
-    key.bytes = name.data
-    key.size = before.size + element.size + behind.size
-    key = value_of(c, read_key(c, key), in_hash, field)
+    name.put(before.bytes, before.size)
+    name.put(element.bytes, element.size)
+    name.put(behind.bytes, behind.size)
+    c.lost = c.lost or name.failed
+    key = value_of(c, read_key(c, Key(name.data, <uint32_t>name.size)), in_hash, field)
     name.release()
     return key
 

@@ -1,7 +1,7 @@
 """LCS: the longest common subsequence of two strings, by dynamic programming (Wagner and Fischer, 1974)."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.stdlib cimport calloc, free, malloc
+from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
@@ -114,21 +114,18 @@ cdef void reply_ranges(Call* c, const Options* o, const Vec[Run]* runs, uint32_t
 
 
 cdef void reply_common(Call* c, Key a, const Vec[Run]* runs, uint32_t length) noexcept nogil:
-    cdef char* text = <char*>malloc(<size_t>length + 1)
-    cdef Key common
-    cdef uint64_t i
-    cdef uint32_t k, at = length
-    if text == NULL:
+    cdef Vec[char] text
+    cdef size_t i = runs.size
+    memset(&text, 0, sizeof(text))
+    if not text.reserve(length):
         c.lost = True
         return
-    for i in range(runs.size):
-        at -= runs.data[i].size
-        for k in range(runs.data[i].size):
-            text[at + k] = a.bytes[runs.data[i].a + k]
-    common.bytes = text
-    common.size = length
-    reply_bulk(c, common)
-    free(text)
+    while i:
+        i -= 1
+        text.put(a.bytes + runs.data[i].a, runs.data[i].size)
+    c.lost = c.lost or text.failed
+    reply_bulk(c, Key(text.data, <uint32_t>text.size))
+    text.release()
 
 
 cdef void lcs(Call* c) noexcept nogil:

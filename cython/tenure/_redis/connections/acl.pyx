@@ -53,11 +53,7 @@ cdef bint copy_users(ClientSide* s, Vec[char]* into) noexcept nogil:
     into.clear()
     if is_default_missing(users):
         enough = put_text(into, free_line)
-    if enough and into.reserve(into.size + users.size + 1):
-        memcpy(into.data + into.size, users.bytes, users.size)
-        into.size += users.size
-    else:
-        enough = False
+    enough = enough and into.append(users.bytes, users.size)
     versions_unpin(s.front.store.versions, slot)
     return enough
 
@@ -128,14 +124,7 @@ cdef bint tell_words(Vec[char]* out, const User* u, const char* marks) noexcept 
     line.size = <uint32_t>u.line.size
     while next_word(&line, &word):
         if word.bytes[0] == marks[0] or word.bytes[0] == marks[1]:
-            if not text.reserve(text.size + word.size + 1):
-                enough = False
-                break
-            if text.size:
-                text.data[text.size] = c" "
-                text.size += 1
-            memcpy(text.data + text.size, word.bytes, word.size)
-            text.size += word.size
+            enough = enough and (text.size == 0 or text.push(c" ")) and text.append(word.bytes, word.size)
     enough = enough and emit_bulk(out, text.data, text.size)
     text.release()
     return enough

@@ -199,10 +199,9 @@ inline void audience_each(
 inline bool put_count(Vec<char>* out, uint32_t kind, const std::string& name, uint32_t count) noexcept {
     const uint32_t head[3] = {kind, count, static_cast<uint32_t>(name.size())};
     if (!out->reserve(out->size + sizeof(head) + name.size())) return false;
-    std::memcpy(out->data + out->size, head, sizeof(head));
-    std::memcpy(out->data + out->size + sizeof(head), name.data(), name.size());
-    out->size += sizeof(head) + name.size();
-    return true;
+    out->put(head, sizeof(head));
+    out->put(name.data(), name.size());
+    return !out->failed;
 }
 
 // Encodes this member's counts, all or only the changed ones. Each is: kind u32, count u32, size u32, name.

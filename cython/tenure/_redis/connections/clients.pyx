@@ -9,6 +9,7 @@ is closed. A client that breaks the protocol gets an error, and is closed once i
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memmove, strcmp, strlen
 from libcpp.atomic cimport memory_order_relaxed
@@ -338,11 +339,11 @@ cdef char* input_room(Client* c, size_t wanted) noexcept nogil:
     if c.input_head == c.input.size:
         c.input_head = c.input.size = 0
     if c.input.size + wanted > c.input.capacity and c.input_head * 2 > c.input.size:    # a byte is moved once, on average
-        memmove(c.input.data, c.input.data + c.input_head, c.input.size - c.input_head)
-        c.input.size -= c.input_head
+        c.input.remove(0, c.input_head)
         c.input_head = 0
     if not c.input.reserve(c.input.size + wanted):
         return NULL
+    c.input.reserve(c.input.capacity)       # a read may fill all of it
     return c.input.data + c.input.size
 
 
@@ -418,18 +419,16 @@ cdef bint execute_parsed(ClientSide* s, Client* c) noexcept nogil:
 cdef void break_off(ClientSide* s, Client* c) noexcept nogil:
     """Handle a protocol error: answer the earlier commands, send the error, and close the connection."""
     cdef char text[128]
-    cdef size_t size = strlen(c.parser.error)
     cdef Op* op
     s.gauges.protocol_errors.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     c.closing = True
-    memcpy(text, b"ERR ", 4)
-    memcpy(text + 4, c.parser.error, size)
+    snprintf(text, sizeof(text), b"ERR %s", c.parser.error)
     if c.ops == 0:
-        emit_error(&c.output, text, size + 4)
+        emit_error(&c.output, text, strlen(text))
         return
     op = op_new(s, c, <OpKind>c.ops_kind, NULL)
     if op != NULL:
-        emit_error(&op.reply, text, size + 4)
+        emit_error(&op.reply, text, strlen(text))
         op_refuse(op)
 
 

@@ -60,9 +60,7 @@ inline bool monitors_tell(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
     if (*at < m->first) return false;
     for (; *at < m->first + m->lines.size(); ++*at) {
         const std::string& line = m->lines[*at - m->first];
-        if (!out->reserve(out->size + line.size())) return false;
-        std::memcpy(out->data + out->size, line.data(), line.size());
-        out->size += line.size();
+        if (!out->append(line.data(), line.size())) return false;
     }
     return true;
 }

@@ -7,7 +7,7 @@ only that thread writes to the client.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, malloc
-from libc.string cimport memcpy, memset, strcmp, strlen
+from libc.string cimport memset, strcmp, strlen
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_release
@@ -144,7 +144,7 @@ cdef bint op_errand(Op* op, const Key* filters, uint32_t count) noexcept nogil:
 cdef bint copy_request(Op* op, const Key* arguments, uint32_t count) noexcept nogil:
     cdef size_t bytes = count * sizeof(Key)
     cdef Key* slices
-    cdef char* at
+    cdef Vec[char] out
     cdef uint32_t i
     for i in range(count):
         bytes += arguments[i].size
@@ -152,16 +152,15 @@ cdef bint copy_request(Op* op, const Key* arguments, uint32_t count) noexcept no
     if op.request == NULL:
         return False
     hold(op, bytes)
-    slices = <Key*>op.request
-    at = op.request + count * sizeof(Key)
+    out.borrow(op.request, bytes)
+    slices = <Key*>out.extend(count * sizeof(Key))
+    if slices == NULL:
+        return False
     for i in range(count):
-        if arguments[i].size != 0:
-            memcpy(at, arguments[i].bytes, arguments[i].size)
-        slices[i].bytes = at
-        slices[i].size = arguments[i].size
-        at += arguments[i].size
+        slices[i] = Key(out.data + out.size, arguments[i].size)
+        out.put(arguments[i].bytes, arguments[i].size)
     op.arguments = count
-    return True
+    return out.is_filled()
 
 
 # ---- and back

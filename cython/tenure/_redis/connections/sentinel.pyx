@@ -10,7 +10,8 @@ connect and asks again.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
-from libc.string cimport memcpy, strlen
+from libc.stdio cimport snprintf
+from libc.string cimport memcpy
 
 from tenure._core.vec cimport Vec
 from tenure._host.gauges cimport gauge_get
@@ -110,13 +111,8 @@ cdef bint put_instance(Vec[char]* out, const char* name, const MemberAddress* pl
 
 cdef bint put_flags(Vec[char]* out, const MemberAddress* place, const char* kind) noexcept nogil:
     cdef char flags[48]
-    cdef const char* down = b",s_down,disconnected"
-    cdef size_t size = strlen(kind)
-    memcpy(flags, kind, size)
-    if not place.connected:
-        memcpy(flags + size, down, strlen(down))
-        size += strlen(down)
-    return emit_bulk(out, flags, size)
+    snprintf(flags, sizeof(flags), b"%s%s", kind, <const char*>b"" if place.connected else <const char*>b",s_down,disconnected")
+    return bulk_text(out, flags)
 
 
 cdef bint put_master(
@@ -133,12 +129,7 @@ cdef bint put_master(
 
 cdef bint put_slave(Vec[char]* out, const MemberAddress* place, const MemberAddress* leader, int32_t protocol) noexcept nogil:
     cdef char name[ROSTER_ADDRESS_BYTES + 8]
-    cdef size_t size = strlen(place.host)
-    memcpy(name, place.host, size)
-    name[size] = c":"
-    size += 1
-    size += resp_format(place.port, name + size)
-    name[size] = 0
+    snprintf(name, sizeof(name), b"%s:%u", place.host, <unsigned int>place.port)
     return (
         emit_map(out, 10, protocol) and put_instance(out, name, place, b"slave")
         and text_pair(out, b"master-link-status", b"ok" if leader != NULL else b"err")

@@ -5,10 +5,10 @@ that clients of Redis expect.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t
-from libc.string cimport memcpy, strlen
+from libc.stdio cimport snprintf
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
 from tenure._redis.call cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CONNECTION, GROUP_PUBSUB, GROUP_SERVER,
     GROUP_TRANSACTIONS,
@@ -93,12 +93,8 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
 
 cdef bint syntax_in_hello(Vec[char]* out, const Key* option) noexcept nogil:
     cdef char text[256]
-    cdef const char* opening = b"ERR Syntax error in HELLO option '"
-    cdef size_t size = strlen(opening), shown = min(<size_t>option.size, <size_t>128)
-    memcpy(text, opening, size)
-    memcpy(text + size, option.bytes, shown)
-    text[size + shown] = c"'"
-    return emit_error(out, text, size + shown + 1)
+    snprintf(text, sizeof(text), b"ERR Syntax error in HELLO option '%.*s'", <int>min(option.size, <uint32_t>128), option.bytes)
+    return error(out, text)
 
 
 # -------------------------------------------------------------------------------------------------------------- rest

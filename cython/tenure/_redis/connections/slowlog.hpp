@@ -45,12 +45,7 @@ inline void slow_commands_clear(SlowCommands* s) noexcept {
 // Copies up to `count` entries, newest first. False without memory.
 inline bool slow_commands_tell(SlowCommands* s, size_t most, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(s->lock);
-    const auto put = [&](const std::string& text) {
-        if (!out->reserve(out->size + text.size())) return false;
-        std::memcpy(out->data + out->size, text.data(), text.size());
-        out->size += text.size();
-        return true;
-    };
+    const auto put = [&](const std::string& text) { return out->append(text.data(), text.size()); };
     try {
         const size_t count = most < s->entries.size() ? most : s->entries.size();
         if (!put("*" + std::to_string(count) + "\r\n")) return false;

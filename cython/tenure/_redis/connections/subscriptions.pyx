@@ -363,6 +363,15 @@ cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddre
 
 # ------------------------------------------------------------------------------------------------------------ the loop
 
+cdef void drop_news(Front* f) noexcept nogil:
+    """Replaces the messages of this pass by an invalidation of all caches. `front_listen` has allocated for that."""
+    f.news.clear()
+    f.news.reserve(3 * NUMBER_BYTES)
+    put_number(&f.news, <uint64_t>TO_ALL_KEYS)
+    put_bytes(&f.news, Key(NULL, 0))
+    put_number(&f.news, f.author)
+
+
 cdef void note_message(void* self, uint32_t kind, Key channel, Key text) noexcept nogil:
     """Queues a message until the pass ends. Without memory it is dropped: delivery is at most once, as with Redis."""
     cdef Front* f = <Front*>self
@@ -373,6 +382,8 @@ cdef void note_message(void* self, uint32_t kind, Key channel, Key text) noexcep
     put_number(&f.news, kind)
     put_bytes(&f.news, channel)
     put_bytes(&f.news, text)
+    if f.news.failed:
+        drop_news(f)
 
 
 cdef struct Fitting:
@@ -406,17 +417,19 @@ cdef void note_key(void* self, Key key, bint all) noexcept nogil:
     """Queues a changed key. Without memory, the messages of this pass are dropped and all caches are invalidated."""
     cdef Front* f = <Front*>self
     if not f.news.reserve(f.news.size + key.size + 3 * NUMBER_BYTES):
-        f.news.clear()
-        all = True
+        drop_news(f)
+        return
     if all:
         key.size = 0
     put_number(&f.news, <uint64_t>TO_ALL_KEYS if all else <uint64_t>TO_KEY)
     put_bytes(&f.news, key)
     put_number(&f.news, f.author)
+    if f.news.failed:
+        drop_news(f)
 
 
 cdef bint front_listen(Front* f) noexcept nogil:
-    """Reserves the room that `note_key` needs to invalidate all caches."""
+    """Reserves the memory that `drop_news` needs to invalidate all caches."""
     cdef Listener listener
     if not f.news.reserve(4 * NUMBER_BYTES):
         return False

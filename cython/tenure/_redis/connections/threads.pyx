@@ -26,7 +26,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.blob cimport Blob, blob_new, blob_release, blob_retain
+from tenure._core.blob cimport Blob, blob_copy, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, STACK_BYTES, close, epoll_create1, epoll_event, epoll_wait, errno, pthread_join,
@@ -271,7 +271,7 @@ cdef void threads_note_news(Front* f) noexcept nogil:
     cdef uint32_t i
     if f.sides_count == 1:
         return
-    news = blob_new(f.news.data, <uint32_t>f.news.size)
+    news = blob_copy(&f.news)
     for i in range(1, f.sides_count if news != NULL else 1):
         if not f.untold[i].push(blob_retain(news)):
             blob_release(news)

@@ -102,6 +102,9 @@ cdef void invalidate(ClientSide* s, Client* c, Key keys, Op* behind) noexcept no
     elif behind.invalidations.size < MAX_UNREAD_BYTES and behind.invalidations.reserve(
             behind.invalidations.size + keys.size + NUMBER_BYTES):
         put_bytes(&behind.invalidations, keys)
+        if behind.invalidations.failed:
+            behind.invalidations.clear()
+            pushed(s, c, False)
     else:
         pushed(s, c, False)
 

@@ -73,7 +73,7 @@ cdef bint enqueue(ClientSide* s, Transaction* t, const Command* command, const K
     put_number(&t.queued, count)
     for i in range(count):
         put_bytes(&t.queued, arguments[i])
-    return True
+    return not t.queued.failed
 
 
 cdef QueueReader queue_of(const Op* op) noexcept nogil:

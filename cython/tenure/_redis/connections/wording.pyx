@@ -1,7 +1,7 @@
 """Helpers that write the replies and errors of connection commands, in Redis's wording."""
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memchr, memcpy, strlen
+from libc.string cimport memchr, strlen
 
 from tenure._net.resp cimport emit_array, emit_bulk, emit_error, emit_raw, resp_format, resp_integer, resp_is
 from tenure._net.socket cimport SHUT_RDWR, shutdown
@@ -22,39 +22,37 @@ cdef bint is_word(const Key* argument, const char* word) noexcept nogil:
     return resp_is(argument.bytes, argument.size, word)
 
 
-cdef size_t append(char* text, size_t size, const char* piece, size_t piece_size) noexcept nogil:
-    memcpy(text + size, piece, piece_size)
-    return size + piece_size
-
-
 cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, size_t subcommand_size) noexcept nogil:
-    cdef char text[320]
-    cdef size_t size = 0, i
-    size = append(text, size, b"ERR wrong number of arguments for '", 35)
-    size = append(text, size, name, strlen(name))
+    cdef char memory[320]
+    cdef Vec[char] text
+    cdef size_t i
+    text.borrow(memory, sizeof(memory))
+    text.put(b"ERR wrong number of arguments for '", 35)
+    text.put(name, strlen(name))
     if subcommand != NULL:
-        size = append(text, size, b"|", 1)
+        text.put_byte(c"|")
         for i in range(min(subcommand_size, <size_t>SHOWN_BYTES)):
-            text[size] = subcommand[i] + 32 if c"A" <= subcommand[i] <= c"Z" else subcommand[i]
-            size += 1
-    size = append(text, size, b"' command", 9)
-    return emit_error(out, text, size)
+            text.put_byte(subcommand[i] + 32 if c"A" <= subcommand[i] <= c"Z" else subcommand[i])
+    text.put(b"' command", 9)
+    return emit_error(out, text.data, text.size)
 
 
 cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil:
     """Almost every command has a HELP subcommand, so it is handled here."""
-    cdef char text[320]
+    cdef char memory[320]
+    cdef Vec[char] text
+    cdef size_t i
     if is_word(subcommand, b"help"):
         return emit_array(out, 1) and bulk_text(
             out, b"as in Redis 7.4; `docs/redis.md` has each subcommand, and what is different")
-    cdef size_t size = append(text, 0, b"ERR unknown subcommand '", 24), i
-    size = append(text, size, subcommand.bytes, min(<size_t>subcommand.size, <size_t>SHOWN_BYTES))
-    size = append(text, size, b"'. Try ", 7)
+    text.borrow(memory, sizeof(memory))
+    text.put(b"ERR unknown subcommand '", 24)
+    text.put(subcommand.bytes, min(<size_t>subcommand.size, <size_t>SHOWN_BYTES))
+    text.put(b"'. Try ", 7)
     for i in range(strlen(command)):
-        text[size] = command[i] - 32
-        size += 1
-    size = append(text, size, b" HELP.", 6)
-    return emit_error(out, text, size)
+        text.put_byte(command[i] - 32)
+    text.put(b" HELP.", 6)
+    return emit_error(out, text.data, text.size)
 
 
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil:

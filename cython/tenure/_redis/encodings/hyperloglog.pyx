@@ -141,11 +141,13 @@ cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- writing
 
 cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
-    memset(into.data, 0, SKETCH_HEAD)
-    memcpy(into.data, b"HYLL", 4)
-    into.data[4] = 0 if dense else 1
-    into.data[15] = <char>0x80              # no count is kept
-    into.size = SKETCH_HEAD
+    cdef char head[SKETCH_HEAD]
+    memset(head, 0, sizeof(head))
+    memcpy(head, b"HYLL", 4)
+    head[4] = 0 if dense else 1
+    head[15] = <char>0x80       # no count is kept
+    into.size = 0
+    into.put(head, sizeof(head))
 
 
 cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil:
@@ -156,10 +158,11 @@ cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into
 
 cdef void write_dense(const uint8_t* registers, Vec[char]* into) noexcept nogil:
     cdef uint32_t i
+    cdef char group[3]
     write_head(into, True)
     for i in range(<uint32_t>REGISTERS // 4):
-        hyperloglog_group(registers, i, into.data + SKETCH_HEAD + 3 * i)
-    into.size = DENSE_BYTES
+        hyperloglog_group(registers, i, group)
+        into.put(group, sizeof(group))
 
 
 cdef bint write_sparse(const uint8_t* registers, Vec[char]* into) noexcept nogil:
@@ -176,14 +179,11 @@ cdef bint write_sparse(const uint8_t* registers, Vec[char]* into) noexcept nogil
         if rank > SPARSE_RANK or into.size + 2 > SPARSE_BYTES:
             return False
         if rank:
-            into.data[into.size] = <char>(0x80 | (rank - 1) << 2 | (count - 1))
-        elif count <= 64:
-            into.data[into.size] = <char>(count - 1)
+            into.put_byte(<char>(0x80 | (rank - 1) << 2 | (count - 1)))
         else:
-            into.data[into.size] = <char>(0x40 | (count - 1) >> 8)
-            into.size += 1
-            into.data[into.size] = <char>(count - 1)
-        into.size += 1
+            if count > 64:
+                into.put_byte(<char>(0x40 | (count - 1) >> 8))
+            into.put_byte(<char>(count - 1))
         i += count
     return True
 
@@ -193,4 +193,4 @@ cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept 
         return False
     if not write_sparse(registers, into):
         write_dense(registers, into)
-    return True
+    return not into.failed

@@ -1,6 +1,6 @@
 """Reads and writes RDB lengths and strings, including LZF decompression."""
 
-from libc.stdint cimport int16_t, int32_t, int8_t
+from libc.stdint cimport UINT32_MAX, int16_t, int32_t, int8_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
@@ -187,12 +187,8 @@ cdef Key read_string(Reading* r) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- writing
 
 cdef void write_bytes(Writing* w, const void* bytes, uint64_t size) noexcept nogil:
-    if w.lost or not w.bytes.reserve(w.bytes.size + size + 1):
-        w.lost = True
-        return
-    if size:
-        memcpy(w.bytes.data + w.bytes.size, bytes, size)
-    w.bytes.size += size
+    # The result becomes a `Key` or a listpack, whose sizes have 32 bits.
+    w.lost = w.lost or w.bytes.size + size > UINT32_MAX or not w.bytes.append(bytes, size)
 
 
 cdef void write_length(Writing* w, uint64_t length) noexcept nogil:

@@ -1,7 +1,6 @@
 """Encodes scores so that their bytes sort like numbers, and sorts, stores and replies with scored members."""
 
 from libc.stdint cimport int64_t
-from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport changed, reply_array, reply_bulk, reply_float, reply_integer
@@ -47,20 +46,17 @@ cdef double score_of(const Element* element) noexcept nogil:
 
 cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil:
     cdef char short_one[SCORE_BYTES + SHORT_MEMBER]
-    cdef char* bytes = short_one
-    cdef Key element
+    cdef char order[SCORE_BYTES]
+    cdef Vec[char] element
     cdef bint done
     if member.size > SHORT_MEMBER:
-        bytes = <char*>malloc(SCORE_BYTES + <size_t>member.size)
-        if bytes == NULL:
-            return changed(c, False)
-    spell_order(score_order(score), bytes)
-    memcpy(bytes + SCORE_BYTES, member.bytes, member.size)
-    element.bytes = bytes
-    element.size = SCORE_BYTES + member.size
-    done = changed(c, put_element(&c.store.head, c.database, key, TYPE_SORTED_SET, element, NOTHING))
-    if bytes != short_one:
-        free(bytes)
+        memset(&element, 0, sizeof(element))
+    else:
+        element.borrow(short_one, sizeof(short_one))
+    spell_order(score_order(score), order)
+    done = changed(c, element.append(order, SCORE_BYTES) and element.append(member.bytes, member.size) and put_element(
+        &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), NOTHING))
+    element.release()
     return done
 
 
@@ -79,9 +75,8 @@ cdef bint copy_members(const Vec[Scored]* found, Vec[char]* copies) noexcept nog
     if not copies.reserve(bytes + 1):
         return False
     for i in range(found.size):
-        memcpy(copies.data + copies.size, found.data[i].member.bytes, found.data[i].member.size)
-        copies.size += found.data[i].member.size
-    return True
+        copies.put(found.data[i].member.bytes, found.data[i].member.size)
+    return not copies.failed
 
 
 cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil:

@@ -9,8 +9,8 @@ from tenure._redis.call cimport (
     FLAG_READ, changed, find_key, find_typed, parse_unsigned, read_key, reply_array, reply_bulk, reply_error,
 )
 from tenure._redis.keyspace_events cimport announce
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
-from tenure._store.effects cimport drop_element, put_element
+from tenure._store.codec cimport Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
+from tenure._store.effects cimport drop_element, may_have, put_element
 from tenure._store.elements cimport TYPE_STREAM, element_find, elements_below, walk_element, walk_seek, walk_select
 from tenure._store.keyspace_events cimport NOTIFY_STREAM
 
@@ -236,11 +236,10 @@ cdef bint entry_at_end(const Stream* s, bint last, Element* element) noexcept no
 
 cdef bint named_key(Vec[char]* bytes, RecordKey prefix, Key name, Key* key) noexcept nogil:
     memset(bytes, 0, sizeof(Vec[char]))
-    if not bytes.reserve(<size_t>prefix.size + name.size):
+    if not (bytes.reserve(<size_t>prefix.size + name.size) and bytes.append(prefix.bytes, prefix.size)
+            and bytes.append(name.bytes, name.size)):
+        bytes.release()
         return False
-    memcpy(bytes.data, prefix.bytes, prefix.size)
-    if name.size:
-        memcpy(bytes.data + prefix.size, name.bytes, name.size)
     key.bytes = bytes.data
     key.size = prefix.size + name.size
     return True
@@ -378,18 +377,19 @@ cdef bint head_put(Stream* s) noexcept nogil:
 cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil:
     cdef RecordKey key = entry_key(id)
     cdef Vec[char] value
-    cdef uint64_t size = NUMBER_BYTES
+    cdef uint64_t size = number_bytes(count)
     cdef uint32_t i
     cdef bint done
     memset(&value, 0, sizeof(value))
     for i in range(count):
-        size += NUMBER_BYTES + fields[i].size
-    if not changed(s.call, value.reserve(size)):
+        size += number_bytes(fields[i].size) + fields[i].size
+    # A script can name one long string so often that the sum exceeds 32 bits.
+    if not changed(s.call, may_have(&s.call.store.head, s.call.database, size, 0) and value.reserve(size)):
         return False
     put_number(&value, count)
     for i in range(count):
         put_bytes(&value, fields[i])
-    done = record_put(s, &key, value.data, <uint32_t>value.size)
+    done = changed(s.call, not value.failed) and record_put(s, &key, value.data, <uint32_t>value.size)
     value.release()
     return done
 

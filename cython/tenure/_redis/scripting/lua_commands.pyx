@@ -523,6 +523,8 @@ cdef int register_function(State* L) noexcept nogil:
         put_bytes(i.functions, name)
         put_bytes(i.functions, description)
         put_number(i.functions, f.flags | (1 << 16 if f.description else 0))
+        if i.functions.failed:
+            return lua.raise_(L, b"not enough memory")
     return 0
 
 

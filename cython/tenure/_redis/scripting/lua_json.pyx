@@ -8,8 +8,9 @@ from libc.math cimport floor, isinf, isnan
 from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
-from libc.string cimport memcmp, memcpy, strlen
+from libc.string cimport memcmp, strlen
 
+from tenure._core.vec cimport Vec
 from tenure._redis.call cimport spell_integer
 from tenure._redis.scripting.lua cimport (
     LUA_BOOLEAN, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_POINTER, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
@@ -38,10 +39,8 @@ cdef void reset_json(Interpreter* i) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef void put(State* L, Interpreter* i, const char* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MAX_TEXT or not i.text.reserve(i.text.size + size):
+    if i.text.size + size > MAX_TEXT or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
-    memcpy(i.text.data + i.text.size, bytes, size)
-    i.text.size += size
 
 
 cdef void refuse(State* L, const char* what, const char* why) noexcept nogil:
@@ -292,11 +291,14 @@ cdef bint read_unicode(Parse* p, char* into, uint32_t* size) noexcept nogil:
 
 
 cdef void read_string(Parse* p) noexcept nogil:
-    """Into the scratch, which has room for it."""
-    cdef char* into = p.interpreter.text.data
+    """Into the scratch, which `decode` has reserved."""
+    cdef Vec[char]* out = &p.interpreter.text
+    cdef char encoded[4]
+    cdef const char* plain
     cdef const char* escape
     cdef uint32_t size
     cdef char letter
+    out.size = 0
     p.token = TOKEN_STRING
     p.at += 1
     while p.at[0] != c'"':
@@ -306,40 +308,42 @@ cdef void read_string(Parse* p) noexcept nogil:
             fail(p, b"unexpected end of string")
             return
         if letter != c"\\":
-            into[0] = letter
-            into += 1
+            plain = p.at
             p.at += 1
+            while p.at[0] != c'"' and p.at[0] != c"\\" and p.at[0] != 0:
+                p.at += 1
+            out.put(plain, p.at - plain)
             continue
         letter = p.at[1]
         if letter == c"u":
             escape = p.at
             p.at += 2
-            if not read_unicode(p, into, &size):
+            if not read_unicode(p, encoded, &size):
                 p.token_at = escape
                 fail(p, b"invalid unicode escape code")
                 return
-            into += size
+            out.put(encoded, size)
             continue
         if letter == c'"' or letter == c"\\" or letter == c"/":
-            into[0] = letter
+            out.put_byte(letter)
         elif letter == c"b":
-            into[0] = 8
+            out.put_byte(8)
         elif letter == c"t":
-            into[0] = 9
+            out.put_byte(9)
         elif letter == c"n":
-            into[0] = 10
+            out.put_byte(10)
         elif letter == c"f":
-            into[0] = 12
+            out.put_byte(12)
         elif letter == c"r":
-            into[0] = 13
+            out.put_byte(13)
         else:
             p.token_at = p.at
             fail(p, b"invalid escape code")
             return
-        into += 1
         p.at += 2
     p.at += 1
-    p.interpreter.text.size = into - p.interpreter.text.data
+    if out.failed:
+        fail(p, b"not enough memory")
 
 
 cdef bint is_unusual_number(const char* at) noexcept nogil:
@@ -509,6 +513,7 @@ cdef int decode(State* L) noexcept nogil:
     p.depth = 0
     if size >= 2 and (p.begin[0] == 0 or p.begin[1] == 0):
         return lua.raise_(L, b"JSON parser does not support UTF-16 or UTF-32")
+    p.interpreter.text.clear()
     if not p.interpreter.text.reserve(size + 8):        # a decoded string is never longer than its source
         return lua.raise_(L, b"not enough memory")
     read_token(&p)

@@ -21,10 +21,8 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef void put(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MAX_BYTES or not i.text.reserve(i.text.size + size):
+    if i.text.size + size > MAX_BYTES or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
-    memcpy(i.text.data + i.text.size, bytes, size)
-    i.text.size += size
 
 
 cdef void put_head(State* L, Interpreter* i, uint8_t sign, uint64_t number, int bytes) noexcept nogil:

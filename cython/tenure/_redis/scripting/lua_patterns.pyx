@@ -9,7 +9,7 @@ An item with a repetition is tried with the most bytes first (`-`: with the fewe
 """
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memchr, memcmp, memcpy
+from libc.string cimport memchr, memcmp
 
 from tenure._redis.scripting.lua cimport (
     LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Function, State, lua, pop,
@@ -444,10 +444,8 @@ cdef int gmatch(State* L) noexcept nogil:
 
 cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
     """Append to gsub's result, which is kept in pieces: see `keep_piece`."""
-    if m.interpreter.text.size + size > MAX_BYTES or not m.interpreter.text.reserve(m.interpreter.text.size + size):
+    if m.interpreter.text.size + size > MAX_BYTES or not m.interpreter.text.append(bytes, size):
         lua.raise_(m.state, b"not enough memory")
-    memcpy(m.interpreter.text.data + m.interpreter.text.size, bytes, size)
-    m.interpreter.text.size += size
 
 
 cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:

@@ -4,7 +4,7 @@ from libc.math cimport isnan
 from libc.stdint cimport INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
-from libc.string cimport memchr, memcpy, strlen
+from libc.string cimport memchr, strlen
 
 from tenure._net.resp cimport emit_bulk, emit_error, emit_raw
 from tenure._redis.call cimport (
@@ -181,16 +181,13 @@ cdef void reply_line(State* L, Call* c, const char* sign) noexcept nogil:
     cdef size_t size, i, begin
     cdef const char* text = lua.tolstring(L, -1, &size)
     size = strlen(text)
-    if not emit_raw(c.reply, sign, 1) or not c.reply.reserve(c.reply.size + size + 2):
+    begin = c.reply.size + 1
+    if not (c.reply.push(sign[0]) and c.reply.append(text, size) and c.reply.append(b"\r\n", 2)):
         c.lost = True
         return
-    begin = c.reply.size
-    memcpy(c.reply.data + begin, text, size)
     for i in range(begin, begin + size):
         if c.reply.data[i] == c"\r" or c.reply.data[i] == c"\n":
             c.reply.data[i] = c" "
-    c.reply.size += size
-    emit_raw(c.reply, b"\r\n", 2)
 
 
 cdef void reply_error_of(State* L, Call* c) noexcept nogil:
@@ -218,7 +215,7 @@ cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
     if c.protocol != 3:
         c.lost = c.lost or not emit_bulk(c.reply, text, size)
     else:
-        snprintf(head, sizeof(head), b"=%zu\r\n%.3s:", size + 4, format)
+        snprintf(head, sizeof(head), b"=%zu\r\n%-3.3s:", size + 4, format)      # the size counts three letters
         c.lost = c.lost or not (
             emit_raw(c.reply, head, strlen(head)) and emit_raw(c.reply, text, size) and emit_raw(c.reply, b"\r\n", 2))
     pop(L, 1)

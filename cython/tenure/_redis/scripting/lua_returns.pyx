@@ -208,16 +208,14 @@ cdef bint keep_returns(Key text, Vec[char]* out) noexcept nogil:
     cdef uint32_t i, pairs = 0
     if marks != NULL:
         pairs = mark(text.bytes, text.bytes + text.size, marks)
+    out.clear()
     if pairs == 0 or not out.reserve(text.size + 2 * <size_t>pairs):
         free(marks)
         return False
-    out.clear()
     for i in range(text.size + 1):
         if marks[i]:
-            out.data[out.size] = marks[i]
-            out.size += 1
+            out.put_byte(marks[i])
         if i < text.size:
-            out.data[out.size] = text.bytes[i]
-            out.size += 1
+            out.put_byte(text.bytes[i])
     free(marks)
-    return True
+    return not out.failed

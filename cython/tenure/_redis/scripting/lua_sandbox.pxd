@@ -9,6 +9,8 @@ from tenure._store.node cimport Key
 # An unused interpreter, from this thread's spares or new; null without memory.
 cdef Interpreter* take_interpreter(Hook hook) noexcept nogil
 cdef void give_interpreter(Interpreter* i) noexcept nogil
+# Frees this thread's spares, so that a search for leaks does not count them.
+cdef void close_spare_interpreters() noexcept nogil
 # Replaces a coroutine that was abandoned midway. False without memory.
 cdef bint renew_thread(Interpreter* i) noexcept nogil
 

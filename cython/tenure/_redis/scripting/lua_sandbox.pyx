@@ -383,6 +383,13 @@ cdef void close_spare(void* first) noexcept nogil:
         i = next_
 
 
+cdef void close_spare_interpreters() noexcept nogil:
+    cdef Spare* spare = spare_ones()
+    close_spare(spare.first)
+    spare.first = NULL
+    spare.count = 0
+
+
 cdef Interpreter* take_interpreter(Hook hook) noexcept nogil:
     cdef Spare* spare = spare_ones()
     cdef Interpreter* i = <Interpreter*>spare.first
@@ -524,14 +531,11 @@ cdef void reply_wrong(Interpreter* i, const Compile* c, bint ran) noexcept nogil
         text = lua.tolstring(i.main, -1, &size)
     i.text.clear()
     if i.text.reserve(size + 64):
-        memcpy(i.text.data, b"ERR ", 4)
-        memcpy(i.text.data + 4, front, front_size)
-        i.text.size = 4 + front_size
+        i.text.put(b"ERR ", 4)
+        i.text.put(front, front_size)
         if ran and not named:
-            memcpy(i.text.data + i.text.size, b"ERR ", 4)
-            i.text.size += 4
-        memcpy(i.text.data + i.text.size, text, size)
-        i.text.size += size
+            i.text.put(b"ERR ", 4)
+        i.text.put(text, size)
 
 
 cdef int add_script(Interpreter* i, Key sha, Key text, uint32_t body, uint32_t flags, bint is_library) noexcept nogil:

@@ -124,10 +124,10 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 
 cdef char* room(State* L, Interpreter* i, size_t size) noexcept nogil:
     """Append room to the packed bytes, for the caller to fill."""
-    if i.text.size + size > MAX_BYTES or not i.text.reserve(i.text.size + size + 1):
+    cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_BYTES else NULL
+    if added == NULL:
         lua.raise_(L, b"not enough memory")
-    i.text.size += size
-    return i.text.data + i.text.size - size
+    return added
 
 
 cdef double number_at(State* L, int at) noexcept nogil:

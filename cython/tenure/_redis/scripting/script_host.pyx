@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcpy, strlen
+from libc.string cimport strlen
 
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport emit_error
@@ -58,9 +58,7 @@ cdef int begin_script(State* L) noexcept nogil:
 
 cdef void put(Vec[char]* into, const char* bytes, size_t size) noexcept nogil:
     """Without memory, the error text is truncated."""
-    if into.reserve(into.size + size):
-        memcpy(into.data + into.size, bytes, size)
-        into.size += size
+    into.append(bytes, size)
 
 
 cdef void put_raised(State* L, Interpreter* i) noexcept nogil:

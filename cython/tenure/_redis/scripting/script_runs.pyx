@@ -7,7 +7,6 @@ back.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.string cimport memcpy
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._redis.call cimport parse_integer, reply_error, reply_ok
@@ -188,8 +187,7 @@ cdef void run_script(
         Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
         bint read_only) noexcept nogil:
     cdef const char* wrong = refusal(c, flags, read_only)
-    i.name.clear()
-    if wrong == NULL and not i.name.reserve(name.size + 1):
+    if wrong == NULL and not i.name.assign(name.bytes, name.size):
         wrong = b"ERR no memory for a script"
     if wrong != NULL:
         reply_error(c, wrong)
@@ -199,8 +197,6 @@ cdef void run_script(
         c.undecided = True
         give_interpreter(i)
         return
-    memcpy(i.name.data, name.bytes, name.size)
-    i.name.size = name.size
     i.script = script
     i.function = i.scripts.data[script].reference
     i.function_name = function

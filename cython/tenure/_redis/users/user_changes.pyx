@@ -69,12 +69,7 @@ cdef inline bint is_default(Key name) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------- lists of words
 
 cdef void put(Draft* d, Vec[char]* words, Key word) noexcept nogil:
-    if not words.reserve(words.size + word.size + 1):
-        d.lost = True
-        return
-    words.data[words.size] = c" "
-    memcpy(words.data + words.size + 1, word.bytes, word.size)
-    words.size += word.size + 1
+    d.lost = d.lost or not (words.push(c" ") and words.append(word.bytes, word.size))
 
 
 cdef inline Key text_of(const Vec[char]* words) noexcept nogil:
@@ -328,11 +323,7 @@ cdef void put_line(Draft* d, Vec[char]* text) noexcept nogil:
         words = text_of(parts[i])
         if words.size:
             put(d, text, words)
-    if not d.lost and text.reserve(text.size + 1):
-        text.data[text.size] = c"\n"
-        text.size += 1
-    else:
-        d.lost = True
+    d.lost = d.lost or not text.push(c"\n")
 
 
 cdef bint is_below(Key name, Key other) noexcept nogil:
@@ -351,12 +342,9 @@ cdef void rewrite(Draft* d, Key text, bint is_there, Vec[char]* into) noexcept n
             written = True
         if name.size == d.name.size and memcmp(name.bytes, d.name.bytes, name.size) == 0:
             continue
-        if not into.reserve(into.size + line.size + 1):
+        if not (into.append(line.bytes, line.size) and into.push(c"\n")):
             d.lost = True
             return
-        memcpy(into.data + into.size, line.bytes, line.size)
-        into.data[into.size + line.size] = c"\n"
-        into.size += line.size + 1
     if not written:
         put_line(d, into)
 

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memchr, memcmp, memcpy, memset, strcmp, strlen, strncmp
+from libc.string cimport memchr, memcmp, memset, strcmp, strlen, strncmp
 
 from tenure._core.sha256 cimport sha256_text
 from tenure._redis.call cimport is_word
@@ -125,11 +125,8 @@ cdef bint user_read(User* u, Key line) noexcept nogil:
     u.channels.clear()
     u.rules.clear()
     u.on = u.without_password = u.by_setting = u.all_keys = u.all_channels = False
-    u.line.clear()
-    if not u.line.reserve(line.size + 1):
+    if not u.line.assign(line.bytes, line.size):
         return False
-    memcpy(u.line.data, line.bytes, line.size)
-    u.line.size = line.size
     line.bytes = u.line.data
     u.name = name_in(line)
     next_word(&line, &word)
