@@ -28,14 +28,16 @@ cdef enum Effect:
     EFFECT_MORE = 14            # element's key, value: into the collection of the ELEMENT or MORE right before it
     EFFECT_DATE = 15            # offset of the date, as `offset_number` has it
     EFFECT_FIELD_END = 16       # database, key, instant, field of a hash
-    EFFECT_KINDS = 17
+    EFFECT_LOSE_RANGE = 17      # database, key, rank of the first element, how many; not of a hash
+    EFFECT_LOSE_MORE = 18       # element's key: from the collection of the LOSE or LOSE_MORE right before it
+    EFFECT_KINDS = 19
 
 cdef struct Change:
     # One effect as it was read.
     uint32_t kind
     uint32_t database
     uint32_t other              # database, or the type of a collection
-    uint64_t number             # an instant, or an offset in a string
+    uint64_t number             # an instant, an offset in a string, or a rank
     uint64_t gone
     Key key
     Key second                  # key, element

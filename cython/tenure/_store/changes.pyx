@@ -31,6 +31,10 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
         c.kind = EFFECT_ELEMENT         # database, key and type are those of the one before
         take_element(r, c)
         return
+    if c.kind == EFFECT_LOSE_MORE and before == EFFECT_LOSE:
+        c.kind = EFFECT_LOSE
+        c.second = take_bytes(r)
+        return
     if c.kind == EFFECT_ATOMIC_WRITE:
         return
     if c.kind == EFFECT_TIME:
@@ -74,6 +78,9 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
         r.bad = r.bad or c.number >> 63 != 0 or c.database == OWN_DATABASE
     elif c.kind == EFFECT_LOSE:
         c.second = take_bytes(r)
+    elif c.kind == EFFECT_LOSE_RANGE:
+        c.number = take_number(r)
+        c.gone = take_number(r)
     elif c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
         c.other = take_database(r, DATABASES)
         c.second = take_bytes(r)

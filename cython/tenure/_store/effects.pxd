@@ -50,7 +50,7 @@ cdef struct Head:
     size_t element_end          # 0: none in this atomic write
     size_t element_key          # where its key begins, with the size in front
     uint32_t element_database
-    uint32_t element_type
+    uint32_t element_type       # TYPE_NONE: the element was removed
 
 cdef inline int64_t end_of(const Item* item) noexcept nogil:
     """A key's expiry in milliseconds; NEVER if it has none."""
@@ -74,6 +74,9 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
 cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
 # Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
 cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
+# Removes `count` elements from the rank `first` on; not of a hash. An emptied collection is deleted, unless it is a stream.
+# Until every member knows EFFECT_LOSE_RANGE, each element is logged. After False, some of them may be gone.
+cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil
 # Sets when an existing field of a hash expires; NEVER removes its TTL. The TTL ends with the field, and follows a hash that is
 # moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
 cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil

@@ -7,32 +7,29 @@ from tenure._core.blob cimport BLOB_HEADER_BYTES
 from tenure._store.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
 from tenure._store.changes cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END,
-    EFFECT_FLUSH, EFFECT_LOSE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME,
-    Change, take_change,
+    EFFECT_FLUSH, EFFECT_LOSE, EFFECT_LOSE_MORE, EFFECT_LOSE_RANGE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE,
+    EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, Change, take_change,
 )
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes
+from tenure._store.element_ranges cimport cut_range
 from tenure._store.elements cimport (
-    TYPE_HASH, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count, elements_digest,
-    front_bytes, is_packed, value_bytes, walk_element, walk_first, walk_next,
+    TYPE_HASH, TYPE_NONE, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count,
+    elements_digest, front_bytes, is_packed, value_bytes, walk_element, walk_first, walk_next, walk_select,
 )
 from tenure._store.field_ends cimport field_end, field_ends_find, first_field_end
+from tenure._store.item_sums cimport digest_bytes, digest_of_value, tree_bytes, trees_in, weight
 from tenure._store.node cimport (
     BY_ALL, BY_FRONT, BY_KEY, DATABASES, FORM_BLOB, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, OWN_DATABASE, Blob, Trees,
-    field_ends_of, item_bytes, item_content, item_key, item_value,
+    field_ends_of, item_content, item_key, item_value,
 )
 from tenure._store.packed cimport (
     PACKED_BYTES, PACKED_HEAD, PACKED_MOST, Place, packed_change, packed_count, packed_digest, packed_find,
 )
 from tenure._store.read_log cimport use_hash
-from tenure._store.space cimport block_room, space_place, space_take, swapped64
+from tenure._store.space cimport space_place, space_take, swapped64
 from tenure._store.tree cimport keys_equal, tree_find, tree_put, tree_remove
 from tenure._store.uses cimport uses_forget, uses_prefetch, uses_written
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
-
-
-cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
-    uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
-
 
 cdef enum:
     PLAIN_BYTES = 1024          # longer values are blobs
@@ -136,28 +133,9 @@ cdef void head_release(Head* h) noexcept nogil:
     blocked_clear(&h.blocked)
 
 
-cdef uint64_t digest_of_value(const char* base, const Item* item) noexcept nogil:
-    if item.form == FORM_BLOB:
-        return blob_of_item(base, item).digest
-    return digest_bytes(item_value(item), item.value_size, 0)
-
-
 cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
     cdef uint64_t value = elements_digest(item) if item.type > TYPE_STRING else digest_of_value(base, item)
     return digest_bytes(item_content(item), item.key_size, value + item.type)
-
-
-cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
-    """A number that a change of a tree changes by as much as the memory of that tree's nodes."""
-    return v.space.in_use - v.buried_bytes
-
-
-cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
-    """The memory of an item with all that is in it."""
-    cdef uint64_t bytes = block_room(item_bytes(item))
-    if item.form == FORM_BLOB:
-        return bytes + block_room(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
-    return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes
 
 
 cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
@@ -288,7 +266,7 @@ cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key va
 cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
     if find(h, database, key) == NULL:
         return True
-    if not ready(h, key.size, 2):
+    if not may_have(h, database, 0, 0) or not ready(h, key.size, 2):
         return False
     write_key(h, EFFECT_DROP, database, key)
     remove_item(h, database, key, True)
@@ -299,7 +277,7 @@ cdef bint set_end(Head* h, uint32_t database, Key key, int64_t end_ms) noexcept 
     cdef Item* item = find(h, database, key)
     if item == NULL or end_in_item(item) == end_ms:
         return True
-    if not ready(h, <uint64_t>key.size * 2, 3):
+    if not may_have(h, database, 0, 0) or not ready(h, <uint64_t>key.size * 2, 3):
         return False
     write_key(h, EFFECT_END, database, key)
     if h.written != NULL:
@@ -365,12 +343,6 @@ cdef inline uint64_t digest_of_pair(Key element, Key value) noexcept nogil:
     return digest_bytes(element.bytes, element.size, digest_bytes(value.bytes, value.size, 0))
 
 
-cdef Trees trees_in(const Item* item) noexcept nogil:
-    cdef Trees trees
-    memcpy(&trees, item_value(item), sizeof(Trees))
-    return trees
-
-
 cdef void put_collection(
         Head* h, uint32_t database, Key key, const Item* old, uint32_t type, const char* value, uint32_t size,
         uint32_t form) noexcept nogil:
@@ -430,7 +402,7 @@ cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
 
 
 cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
-    """Whether the effect that was written last put an element into the same collection."""
+    """Whether the effect that was written last did the same to an element of the same collection."""
     cdef Reader r
     if h.element_end == 0 or h.element_end != h.written.size or h.element_database != database or h.element_type != type:
         return False
@@ -438,20 +410,30 @@ cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, ui
     return keys_equal(take_bytes(&r), key)
 
 
-cdef void write_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
+cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
+    """Begin an effect that puts an element into a collection of this type. With TYPE_NONE, the effect removes one."""
+    cdef uint32_t kind = EFFECT_LOSE if type == TYPE_NONE else EFFECT_ELEMENT
+    cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
+    if h.kinds >= short_kind and is_element_before(h, database, key, type):
+        put_number(h.written, short_kind)
+        if h.changed.size == 0:                 # else the last of those changes stands for this one too
+            note_change(h, kind, database, key)
+        return
+    h.element_key = h.written.size + 2          # the kind and the database take a byte each
+    h.element_database = database
+    h.element_type = type
+    write_key(h, kind, database, key)
+    if type != TYPE_NONE:
+        put_number(h.written, type)
+
+
+cdef inline void write_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
     if h.written == NULL:
         return
-    if h.kinds >= EFFECT_MORE and is_element_before(h, database, key, type):
-        put_number(h.written, EFFECT_MORE)
-        note_change(h, EFFECT_ELEMENT, database, key)
-    else:
-        h.element_key = h.written.size + 2      # the kind and the database take a byte each
-        write_key(h, EFFECT_ELEMENT, database, key)
-        h.element_database = database
-        h.element_type = type
-        put_number(h.written, type)
+    write_collection(h, database, key, type)
     put_bytes(h.written, element)
-    put_bytes(h.written, value)
+    if type != TYPE_NONE:
+        put_bytes(h.written, value)
     h.element_end = h.written.size
 
 
@@ -512,9 +494,7 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     if not may_have(h, database, 0, 0) or not h.packed.reserve(PACKED_BYTES * 4) or not ready(
             h, <uint64_t>key.size * 2 + element.size, WITH_FIELD_ENDS if has_ends else 6):
         return False
-    write_key(h, EFFECT_LOSE, database, key)
-    if h.written != NULL:
-        put_bytes(h.written, element)
+    write_element(h, database, key, TYPE_NONE, element, NOTHING)
     if elements_count(v.base, item) == 1 and item.type != TYPE_STREAM:
         remove_item(h, database, key, True)
         return True
@@ -538,6 +518,46 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     retire_item(v, gone, False)
     return True
+
+
+cdef bint drop_one_by_one(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil:
+    cdef const Item* item
+    cdef Element element
+    cdef uint64_t _i
+    cdef Walk w
+    for _i in range(count):
+        item = find(h, database, key)
+        walk_select(&w, h.versions.base, item, first)
+        walk_element(&w, &element)
+        if not drop_element(h, database, key, without_front(element.key, item.type)):
+            return False
+    return True
+
+
+cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    if item == NULL or item.type <= TYPE_STRING or item.type == TYPE_HASH:
+        return True
+    cdef uint64_t all = elements_count(h.versions.base, item)
+    count = min(count, all - min(first, all))
+    if count <= 1 or is_packed(item) or (h.written != NULL and h.kinds < EFFECT_LOSE_RANGE):
+        return drop_one_by_one(h, database, key, first, count)
+    if not may_have(h, database, 0, 0) or not ready(h, <uint64_t>key.size * 2, 6):
+        return False
+    write_key(h, EFFECT_LOSE_RANGE, database, key)
+    if h.written != NULL:
+        put_number(h.written, first)
+        put_number(h.written, count)
+    if count == all and item.type != TYPE_STREAM:
+        remove_item(h, database, key, True)
+        return True
+    cdef Trees trees = trees_in(item)
+    # The key is copied first, while its memory is reserved. The second call then changes that copy in place.
+    put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
+    item = find(h, database, key)
+    cdef bint done = cut_range(h.versions, &trees, first, count)
+    put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
+    return done
 
 
 # ----------------------------------------------------------------------------------------------------- TTLs of fields
@@ -609,7 +629,8 @@ cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     cdef Item* moved
     if item == NULL or (database == to_database and key.size == to.size and find(h, to_database, to) == item):
         return True
-    if not ready(h, <uint64_t>to.size * 2 + key.size, WITH_FIELD_ENDS if has_field_ends(h, database, item) else 6):
+    if not may_have(h, database, 0, 0) or not ready(
+            h, <uint64_t>to.size * 2 + key.size, WITH_FIELD_ENDS if has_field_ends(h, database, item) else 6):
         return False
     write_key(h, EFFECT_MOVE, database, key)
     write_target(h, EFFECT_MOVE, to_database, to)
@@ -629,7 +650,7 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     cdef bint room = True
     if item == NULL or find(h, to_database, to) == item:
         return True
-    if item.type == TYPE_STRING and not may_have(h, to_database, value_bytes(v.base, item).size, 0):
+    if not may_have(h, to_database, value_bytes(v.base, item).size if item.type == TYPE_STRING else 0, 0):
         return False
     if not ready(h, <uint64_t>to.size * 2 + key.size, 6):
         return False
@@ -704,7 +725,7 @@ cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil:
 
 
 cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil:
-    if not ready(h, <uint64_t>channel.size + text.size, 0):
+    if not may_have(h, 0, 0, 0) or not ready(h, <uint64_t>channel.size + text.size, 0):
         return False
     if h.written != NULL:
         h.written.data[BLOB_HEADER_BYTES] |= ENTRY_TELLS
@@ -747,6 +768,8 @@ cdef bint make_change(Head* h, const Change* c) noexcept nogil:
         return put_element(h, c.database, c.key, c.other, c.second, c.value)
     if c.kind == EFFECT_LOSE:
         return drop_element(h, c.database, c.key, c.second)
+    if c.kind == EFFECT_LOSE_RANGE:
+        return drop_range(h, c.database, c.key, c.number, c.gone)
     if c.kind == EFFECT_FIELD_END:
         return set_field_end(h, c.database, c.key, c.second, <int64_t>c.number)
     if c.kind == EFFECT_MOVE:

@@ -3,8 +3,8 @@
 from libcpp.atomic cimport memory_order_release
 
 from tenure._store.changes cimport (
-    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END, EFFECT_LOSE, EFFECT_MESSAGE,
-    EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME, Change, take_change,
+    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END, EFFECT_LOSE,
+    EFFECT_LOSE_RANGE, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME, Change, take_change,
 )
 from tenure._store.codec cimport Reader
 from tenure._store.effects cimport ENTRY_FORMAT, ENTRY_TELLS
@@ -17,7 +17,9 @@ cdef inline void raise_to(atomic[int64_t]* word, uint64_t number) noexcept nogil
 
 
 cdef void note_change(Shared* shared, uint64_t index, const Change* c) noexcept nogil:
-    if c.kind in (EFFECT_STRING, EFFECT_DROP, EFFECT_END, EFFECT_SPLICE, EFFECT_ELEMENT, EFFECT_LOSE, EFFECT_FIELD_END):
+    if c.kind in (
+        EFFECT_STRING, EFFECT_DROP, EFFECT_END, EFFECT_SPLICE, EFFECT_ELEMENT, EFFECT_LOSE, EFFECT_LOSE_RANGE, EFFECT_FIELD_END,
+    ):
         raise_to(slot_of(shared, c.key), index)
     elif c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
         raise_to(slot_of(shared, c.key), index)

@@ -47,3 +47,12 @@ cdef void cursor_back(Cursor* c) noexcept nogil
 cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil
 # Takes the item of a key out and returns it, or null; the caller retires it.
 cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil
+
+cdef struct Removal:
+    # Decides about an item, and may retire it. It must change no tree.
+    bint (*takes)(void* context, Item* item) noexcept nogil
+    void* context
+
+# Offers the items with first <= rank < end to `removal`, in order, and takes out those that it accepts. Each node is changed
+# once. It calls `versions_ready` itself. False: memory ran out, and only some items were offered.
+cdef bint tree_remove_among(Versions* v, uint32_t* root, uint64_t first, uint64_t end, Removal removal) noexcept nogil

@@ -13,11 +13,12 @@ from tenure._store.node cimport (
     node_at, node_bytes, node_children, node_counts, node_items, node_prefix,
 )
 from tenure._store.space cimport fetch, space_place, space_take, swapped64
-from tenure._store.versions cimport is_fresh, retire_item, retire_node
+from tenure._store.versions cimport is_fresh, retire_item, retire_node, versions_ready
 
 cdef enum:
     LINE = 64                   # a cache line
     LEAF_LINES = 4              # cache lines to prefetch of the next node in a search: mostly its heads
+    REMOVAL_STEPS = 2           # for one node, and for the way back to the root
 
 cdef struct Turn:
     # One node on the way to a key.
@@ -674,7 +675,12 @@ cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil:
                 break
             join(v, parent, i)
         n = parent
-    n = node_at(v.base, root[0])
+    shrink_root(v, root)
+    return old
+
+
+cdef inline void shrink_root(Versions* v, uint32_t* root) noexcept nogil:
+    cdef Node* n = node_at(v.base, root[0])
     if n.count == 0:
         retire_node(v, n)
         root[0] = 0
@@ -682,4 +688,66 @@ cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil:
         n = node_at(v.base, root[0])
         root[0] = node_children(n)[0]
         retire_node(v, n)
-    return old
+
+
+# ------------------------------------------------------------------------------------------------------ removing many
+
+cdef void remove_in_leaf(const char* base, Node* n, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    cdef uint64_t kept = first, i
+    for i in range(first, end):
+        fetch(item_at(base, node_items(n)[i]))
+    for i in range(first, n.count):
+        if i >= end or not removal.takes(removal.context, item_at(base, node_items(n)[i])):
+            node_items(n)[kept] = node_items(n)[i]
+            leaf_heads(n)[kept] = leaf_heads(n)[i]
+            kept += 1
+    n.count = <uint8_t>kept
+
+
+cdef void join_small_children(Versions* v, Node* parent, int32_t at, int32_t last) noexcept nogil:
+    """By the rule of `tree_remove`, for the children `at` to `last`."""
+    cdef int32_t left, right
+    while at < last:
+        left = node_at(v.base, node_children(parent)[at]).count
+        right = node_at(v.base, node_children(parent)[at + 1]).count
+        if min(left, right) < ENTRIES // 4 and left + right <= ENTRIES * 3 // 4 and versions_ready(v, 0, REMOVAL_STEPS):
+            join(v, parent, at)
+            last -= 1
+        else:
+            at += 1
+
+
+cdef bint remove_below(Versions* v, uint32_t* link, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    """The ranks count from this node's first item. The node may be left empty."""
+    cdef int32_t at = 0, first_changed
+    cdef bint done = True
+    cdef uint64_t count
+    if not versions_ready(v, 0, REMOVAL_STEPS):
+        return False
+    cdef Node* n = own(v, link, 0)
+    if n.level == 0:
+        remove_in_leaf(v.base, n, first, end, removal)
+        return True
+    while first >= node_counts(n)[at]:
+        first -= node_counts(n)[at]
+        end -= node_counts(n)[at]
+        at += 1
+    first_changed = at
+    while done and end:
+        count = min(end, <uint64_t>node_counts(n)[at])
+        done = remove_below(v, &node_children(n)[at], first, count, removal)
+        first, end = 0, end - count
+        node_counts(n)[at] = <uint32_t>total(node_at(v.base, node_children(n)[at]))
+        if node_counts(n)[at]:
+            at += 1
+        else:
+            retire_node(v, node_at(v.base, node_children(n)[at]))
+            drop_child(v, n, at)
+    join_small_children(v, n, max(first_changed - 1, 0), min(at, n.count - 1))
+    return done
+
+
+cdef bint tree_remove_among(Versions* v, uint32_t* root, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    cdef bint done = remove_below(v, root, first, end, removal)
+    shrink_root(v, root)
+    return done

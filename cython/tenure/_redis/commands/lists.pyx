@@ -11,15 +11,20 @@ from tenure._redis.call cimport (
     reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, take_integer,
 )
 from tenure._redis.commands.collections cimport take_multi_pop
-from tenure._redis.encodings.positions cimport Position, position_between, position_key, position_step
+from tenure._redis.encodings.positions cimport Position, position_between, position_copy, position_key, position_step
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, put_element
+from tenure._store.effects cimport MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, drop_range, end_of, put_element, set_end
 from tenure._store.elements cimport (
-    TYPE_LIST, Element, Walk, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next, walk_select,
+    TYPE_LIST, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next,
+    walk_select,
 )
 from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
 from tenure._store.node cimport Item, Key
+
+cdef enum:
+    RENUMBERED_BYTES = 224      # of a window's first position. The later ones are at most 16 bytes longer.
+    SHORTER_PER_DOUBLING = 6    # after 32 doublings the window is the whole list, whose first position has at most 9 bytes
 
 
 cdef inline Item* list_at(Call* c, Key key, bint* refused) noexcept nogil:
@@ -90,17 +95,22 @@ cdef void rpushx(Call* c) noexcept nogil:
     push(c, False, True)
 
 
-cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
-    cdef Vec[char] copies
+cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nogil:
+    """As `copy_keys`, unless they are too large to be logged."""
     cdef uint64_t bytes = 0, i
     for i in range(values.size):
         bytes += values.data[i].size
     if bytes > 2 * (c.store.head.most_value + MAX_BESIDES):    # before they are copied: one large value may be repeated
         c.store.head.too_large = WHOLE_WRITE
-        c.full = True
-        return
+        return False
+    return copy_keys(values, copies)
+
+
+cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
+    cdef Vec[char] copies
+    cdef uint64_t i
     memset(&copies, 0, sizeof(copies))
-    if changed(c, copy_keys(values, &copies)) and changed(c, drop_key(&c.store.head, c.database, key)):
+    if changed(c, copy_values(c, values, &copies)) and changed(c, drop_key(&c.store.head, c.database, key)):
         for i in range(values.size):
             if not push_one(c, key, False, values.data[i]):
                 break
@@ -119,11 +129,20 @@ cdef bint pop_one(Call* c, Key key, const Item* item, bint left) noexcept nogil:
 cdef void pop_several(Call* c, Key key, bint left, uint64_t count) noexcept nogil:
     cdef bint refused
     cdef Item* item = list_at(c, key, &refused)
-    count = min(count, length_of(c, item))
+    cdef uint64_t length = length_of(c, item), _i
+    cdef Element element
+    cdef Walk w
+    count = min(count, length)
     reply_array(c, count)
-    while count and pop_one(c, key, item, left):
-        count -= 1
-        item = list_at(c, key, &refused)
+    walk_select(&w, c.base, item, 0 if left else length - 1)
+    for _i in range(count):
+        walk_element(&w, &element)
+        reply_bulk(c, element.value)
+        if left:
+            walk_next(&w)
+        else:
+            walk_back(&w)
+    changed(c, drop_range(&c.store.head, c.database, key, 0 if left else length - count, count))
     announce_changes(c, b"lpop" if left else b"rpop")
 
 
@@ -297,17 +316,8 @@ cdef void lrange(Call* c) noexcept nogil:
         count -= 1
 
 
-cdef bint drop_ranked(Call* c, uint64_t rank, uint64_t count) noexcept nogil:
-    cdef bint refused
-    cdef Element element
-    cdef Walk w
-    while count:
-        walk_select(&w, c.base, list_at(c, c.arguments[1], &refused), rank)
-        walk_element(&w, &element)
-        if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], element.key)):
-            return False
-        count -= 1
-    return True
+cdef inline bint drop_ranked(Call* c, uint64_t rank, uint64_t count) noexcept nogil:
+    return count == 0 or changed(c, drop_range(&c.store.head, c.database, c.arguments[1], rank, count))
 
 
 cdef void ltrim(Call* c) noexcept nogil:
@@ -350,6 +360,78 @@ cdef void lset(Call* c) noexcept nogil:
             reply_ok(c)
 
 
+cdef inline bint put_at(Call* c, Position* position, Key value) noexcept nogil:
+    return changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(position), value))
+
+
+cdef struct Window:
+    # The elements with first <= index < end, which get new positions between `low` and `high`.
+    int64_t first
+    int64_t end
+    Position low
+    Position high
+
+
+cdef void position_at(Call* c, const Item* item, int64_t index, Position* into) noexcept nogil:
+    """The index may be one beyond either end of the list."""
+    cdef int64_t nearest = min(max(index, <int64_t>0), <int64_t>length_of(c, item) - 1)
+    cdef Element element
+    select_element(c, item, nearest, &element)
+    if index == nearest:
+        position_copy(element.key, into)
+    else:
+        position_step(element.key, index - nearest, into)
+
+
+cdef void find_window(Call* c, const Item* item, int64_t index, Window* window) noexcept nogil:
+    """A window of twice the size must have shorter positions. So the more elements move, the later they move again."""
+    cdef int64_t radius = 1, max_size = RENUMBERED_BYTES
+    cdef Position first
+    while True:
+        window.first, window.end = max(index - radius, <int64_t>0), min(index + radius, <int64_t>length_of(c, item))
+        position_at(c, item, window.first - 1, &window.low)
+        position_at(c, item, window.end, &window.high)
+        if position_between(position_key(&window.low), position_key(&window.high), &first) and first.size <= max_size:
+            return
+        radius *= 2
+        max_size -= SHORTER_PER_DOUBLING
+
+
+cdef bint refill_window(Call* c, Window* window, const Vec[Key]* values) noexcept nogil:
+    cdef Position position
+    cdef size_t i
+    if not drop_ranked(c, <uint64_t>window.first, <uint64_t>(window.end - window.first)):
+        return False
+    for i in range(values.size):
+        if not position_between(position_key(&window.low), position_key(&window.high), &position) or not put_at(
+                c, &position, values.data[i]):
+            return False
+        window.low = position
+    return True
+
+
+cdef bint insert_and_renumber(Call* c, const Item* item, uint64_t index, Key value) noexcept nogil:
+    """Insert where no position is left, by giving the neighbours new ones."""
+    cdef int64_t expiry_ms = end_of(item), i
+    cdef bint done = True
+    cdef Vec[Key] values
+    cdef Vec[char] copies
+    cdef Element element
+    cdef Window window
+    memset(&values, 0, sizeof(values))
+    memset(&copies, 0, sizeof(copies))
+    find_window(c, item, <int64_t>index, &window)
+    for i in range(window.first, window.end):
+        done = done and select_element(c, item, i, &element) and values.push(element.value)
+    done = (
+        done and values.insert(index - <uint64_t>window.first, value) and copy_values(c, &values, &copies)
+        and refill_window(c, &window, &values)
+        and set_end(&c.store.head, c.database, c.arguments[1], expiry_ms))      # the list may have been empty meanwhile
+    values.release()
+    copies.release()
+    return changed(c, done)
+
+
 cdef void linsert(Call* c) noexcept nogil:
     cdef bint refused, before = is_word(c.arguments[2], b"before"), found = False
     cdef Item* item
@@ -379,9 +461,9 @@ cdef void linsert(Call* c) noexcept nogil:
     if not found:
         position_step(element.key, -1 if before else 1, &position)
     elif not position_between(adjacent.key if before else element.key, element.key if before else adjacent.key, &position):
-        reply_error(c, b"ERR too many elements were inserted at one place: copy the list")
-        return
-    if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(&position), c.arguments[4])):
+        position.size = 0
+    if put_at(c, &position, c.arguments[4]) if position.size else insert_and_renumber(
+            c, item, elements_below(c.base, item, element.key) + (0 if before else 1), c.arguments[4]):
         reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
 
 
@@ -507,7 +589,7 @@ cdef void count_matches(
 
 
 declare(b"lindex", lindex, 3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns an element by its index.")
-declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_LIST, b"2.2.0",
+declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"2.2.0",
         b"Inserts an element before or after another.")
 declare(b"llen", llen, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns the length of a list.")
 declare(b"lmove", lmove, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"6.2.0",

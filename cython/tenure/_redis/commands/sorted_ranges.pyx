@@ -12,7 +12,7 @@ from tenure._redis.encodings.scored cimport (
     SCORE_BYTES, Scored, member_of, reply_scored, reply_scored_header, score_of, score_order, spell_order, store_scored,
 )
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport drop_element
+from tenure._store.effects cimport drop_range
 from tenure._store.elements cimport (
     TYPE_SORTED_SET, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_next,
     walk_select,
@@ -397,19 +397,10 @@ cdef void zlexcount(Call* c) noexcept nogil:
 
 
 cdef void remove_range(Call* c, RangeBy by) noexcept nogil:
-    cdef bint refused
     cdef Ranks ranks
-    cdef Element element
-    cdef Walk w
-    cdef uint64_t _i
-    if not take_ranks(c, by, &ranks):
-        return
-    for _i in range(ranks.begin, ranks.end):
-        walk_select(&w, c.base, find_typed(c, c.arguments[1], TYPE_SORTED_SET, &refused), ranks.begin)
-        walk_element(&w, &element)
-        if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], member_of(&element))):
-            return
-    reply_integer(c, <int64_t>(ranks.end - ranks.begin))
+    if take_ranks(c, by, &ranks) and (ranks.begin == ranks.end or changed(
+            c, drop_range(&c.store.head, c.database, c.arguments[1], ranks.begin, ranks.end - ranks.begin))):
+        reply_integer(c, <int64_t>(ranks.end - ranks.begin))
 
 
 cdef void zremrangebyrank(Call* c) noexcept nogil:

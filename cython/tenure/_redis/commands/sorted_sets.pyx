@@ -15,9 +15,10 @@ from tenure._redis.commands.collections cimport remove_elements, reply_elements_
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport drop_element
+from tenure._store.effects cimport drop_range
 from tenure._store.elements cimport (
-    TYPE_SORTED_SET, Element, Walk, element_find, elements_below, elements_count, walk_element, walk_first, walk_last,
+    TYPE_SORTED_SET, Element, Walk, element_find, elements_below, elements_count, walk_back, walk_element, walk_next,
+    walk_select,
 )
 from tenure._store.node cimport Item, Key
 
@@ -232,35 +233,25 @@ cdef void zrandmember(Call* c) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- taking
 
-cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count) noexcept nogil:
-    """Remove members from one end and reply with them and their scores. The caller has written the array header."""
-    cdef bint refused
+cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count, bint in_pairs) noexcept nogil:
+    """Remove members from one end, and reply with an array of them and their scores."""
+    cdef uint64_t all = elements_count(c.base, item), _i
     cdef Element element
     cdef Walk w
-    while count:
-        if highest:
-            walk_last(&w, c.base, item)
-        else:
-            walk_first(&w, c.base, item)
+    count = min(count, all)
+    reply_array(c, count if in_pairs else 2 * count)
+    walk_select(&w, c.base, item, all - 1 if highest else 0)
+    for _i in range(count):
         walk_element(&w, &element)
+        if in_pairs:
+            reply_array(c, 2)
         reply_bulk(c, member_of(&element))
         reply_float(c, score_of(&element))
-        if not changed(c, drop_element(&c.store.head, c.database, key, member_of(&element))):
-            return
-        count -= 1
-        item = find_typed(c, key, TYPE_SORTED_SET, &refused)
-
-
-cdef void pop_pairs(Call* c, Key key, Item* item, bint highest, uint64_t count) noexcept nogil:
-    """The same with each pair in an array."""
-    cdef bint refused
-    count = min(count, elements_count(c.base, item))
-    reply_array(c, count)
-    while count and not c.full:
-        reply_array(c, 2)
-        pop_several(c, key, item, highest, 1)
-        count -= 1
-        item = find_typed(c, key, TYPE_SORTED_SET, &refused)
+        if highest:
+            walk_back(&w)
+        else:
+            walk_next(&w)
+    changed(c, drop_range(&c.store.head, c.database, key, all - count if highest else 0, count))
 
 
 cdef void pop_end(Call* c, bint highest) noexcept nogil:
@@ -278,12 +269,8 @@ cdef void pop_end(Call* c, bint highest) noexcept nogil:
         return
     if item == NULL or count == 0:
         reply_array(c, 0)
-    elif c.count == 3 and c.protocol == 3:
-        pop_pairs(c, c.arguments[1], item, highest, <uint64_t>count)
     else:
-        count = min(count, <int64_t>elements_count(c.base, item))
-        reply_array(c, 2 * <uint64_t>count)
-        pop_several(c, c.arguments[1], item, highest, <uint64_t>count)
+        pop_several(c, c.arguments[1], item, highest, <uint64_t>count, c.count == 3 and c.protocol == 3)
 
 
 cdef void zpopmin(Call* c) noexcept nogil:
@@ -311,7 +298,7 @@ cdef void zmpop(Call* c) noexcept nogil:
         if item != NULL:
             reply_array(c, 2)
             reply_bulk(c, c.arguments[i])
-            pop_pairs(c, c.arguments[i], item, highest, <uint64_t>count)
+            pop_several(c, c.arguments[i], item, highest, <uint64_t>count, True)
             announce_changes(c, b"zpopmax" if highest else b"zpopmin")
             return
     reply_nil_array(c)

@@ -12,7 +12,7 @@ from tenure._redis.call cimport (
 from tenure._redis.encodings.stream_records cimport (
     ENTRY_RECORD, Id, RecordKey, Stream, entries_between, entries_count, entry_at_end, entry_key, entry_put, head_put,
     id_compare, id_in, id_is_zero, id_of, id_step, kind_key, parse_id, record_at, record_drop, record_find, records_below,
-    reply_entry, reply_id, stream_open, take_bound, take_id,
+    records_drop, reply_entry, reply_id, stream_open, take_bound, take_id,
 )
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
@@ -83,10 +83,9 @@ cdef bint trim_fits(Call* c, Trim* trim) noexcept nogil:
 
 
 cdef int64_t trimmed(Stream* s, const Trim* trim) noexcept nogil:
-    """Returns how many entries were removed. `~` may keep more, but need not: entries are removed one by one here."""
-    cdef int64_t excess = 0, gone = 0
-    cdef RecordKey key
-    cdef Element element
+    """Returns how many entries were removed. `~` may keep more, but need not."""
+    cdef int64_t excess = 0
+    cdef RecordKey entries = kind_key(ENTRY_RECORD)
     cdef Id last = trim.first
     if trim.by == BY_LENGTH:
         excess = <int64_t>entries_count(s) - trim.length
@@ -94,12 +93,7 @@ cdef int64_t trimmed(Stream* s, const Trim* trim) noexcept nogil:
         excess = <int64_t>entries_between(s, id_of(0, 0), last)
     if trim.limit:
         excess = min(excess, trim.limit)
-    while gone < excess and entry_at_end(s, False, &element):
-        key = entry_key(id_in(&element))
-        if not record_drop(s, &key):
-            break
-        gone += 1
-    return gone
+    return excess if excess > 0 and records_drop(s, &entries, <uint64_t>excess) else 0
 
 
 cdef void xtrim(Call* c) noexcept nogil:

@@ -6,8 +6,8 @@
     number 0: 80.  n > 0: 80 + how many bytes it takes, then these, the highest first.  n < 0: 7F + 1 - that many, then
     those of n - 1 inverted
 
-A list that grows at its ends has positions of 1 to 5 bytes. Inserting a thousand times at one place makes them a few
-bytes longer.
+A list that grows at its ends has positions of 1 to 5 bytes. Inserting a million times before or after one element makes
+them a few bytes longer. Always inserting between the last two adds a bit each time, until the neighbours are renumbered.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -26,5 +26,6 @@ cdef inline Key position_key(Position* p) noexcept nogil:
 
 # The position whose whole number is `step` after that of `key` (empty: 0).
 cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil
+cdef void position_copy(Key key, Position* into) noexcept nogil
 # Finds a position between `low` and `high`. False: it would be too long, and the list must be renumbered.
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil

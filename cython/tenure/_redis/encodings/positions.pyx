@@ -1,7 +1,7 @@
 """Computes list positions: the next at either end, and one between two others."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
-from libc.string cimport memcpy
+from libc.stdlib cimport abs
 
 cdef enum:
     ZERO = 0x80
@@ -35,32 +35,72 @@ cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil:
     spell(number_of(key) + step, into)
 
 
-cdef bint position_between(Key low, Key high, Position* into) noexcept nogil:
-    """No part that is added ends in a zero byte, so there is always room after `low`."""
-    cdef uint32_t size = low.size
-    cdef uint8_t next_byte
-    if high.size >= sizeof(into.bytes) - 2 or low.size >= sizeof(into.bytes) - 2:
-        return False
-    memcpy(into.bytes, low.bytes, low.size)
-    if high.size > low.size and starts_with(high, low):
-        # copy the zeros with which `high` continues, then take half of its first non-zero byte
-        while high.bytes[size] == 0:
-            into.bytes[size] = 0
-            size += 1
-        next_byte = <uint8_t>high.bytes[size]
-        into.bytes[size] = <char>(next_byte // 2)
-        size += 1
-        if next_byte > 1:
-            into.size = size
-            return True
-    into.bytes[size] = <char>ZERO
-    into.size = size + 1
-    return True
+cdef inline uint8_t byte_at(Key key, uint32_t at) noexcept nogil:
+    return <uint8_t>key.bytes[at] if at < key.size else 0
 
 
-cdef bint starts_with(Key whole, Key part) noexcept nogil:
+cdef bint begin_with(Key key, uint32_t size, Position* into) noexcept nogil:
+    """Copy the first bytes of `key`, padded with zeros. False: no further byte would fit."""
     cdef uint32_t i
-    for i in range(part.size):
-        if whole.bytes[i] != part.bytes[i]:
-            return False
+    into.size = min(size, <uint32_t>sizeof(into.bytes))
+    for i in range(into.size):
+        into.bytes[i] = <char>byte_at(key, i)
+    return size < sizeof(into.bytes)
+
+
+cdef void position_copy(Key key, Position* into) noexcept nogil:
+    begin_with(key, key.size, into)
+
+
+cdef bint with_last_byte(Key key, uint32_t at, uint32_t byte, Position* into) noexcept nogil:
+    if not begin_with(key, at + 1, into):
+        return False
+    into.bytes[at] = <char>byte
     return True
+
+
+cdef uint32_t counter_end(Key key, uint32_t at, uint8_t filler) noexcept nogil:
+    """After n fillers comes a counter of n + 1 bytes. So a position grows with the logarithm of the insertions."""
+    cdef uint32_t count = 0
+    while at + count < key.size and byte_at(key, at + count) == filler:
+        count += 1
+    return at + 2 * count + 1
+
+
+cdef bint count_up(Key low, uint32_t kept, Position* into) noexcept nogil:
+    """A position above `low` with the same first `kept` bytes."""
+    cdef uint32_t at = counter_end(low, kept, 0xFF) - 1
+    if at == kept:
+        return with_last_byte(low, at, (byte_at(low, at) + 0x100) // 2, into)
+    while byte_at(low, at) == 0xFF:
+        at -= 1
+    return with_last_byte(low, at, byte_at(low, at) + 1, into)
+
+
+cdef bint count_down(Key high, uint32_t kept, Position* into) noexcept nogil:
+    """A position between the first `kept` bytes of `high` and all of it."""
+    cdef uint32_t at = counter_end(high, kept, 0) - 1
+    if byte_at(high, kept) > 1:
+        return with_last_byte(high, kept, byte_at(high, kept) // 2, into)
+    if not begin_with(high, at + 1, into):
+        return False
+    while at > kept and into.bytes[at] == 0:
+        into.bytes[at] = <char>0xFF
+        at -= 1
+    into.bytes[at] = <char>(byte_at(high, at) - 1)
+    return into.bytes[into.size - 1] != 0 or with_last_byte(position_key(into), into.size, 0xFF, into)
+
+
+cdef bint position_between(Key low, Key high, Position* into) noexcept nogil:
+    """No part that is added ends in a zero byte, so there is always a position after `low`."""
+    cdef uint32_t number_size = 1 + <uint32_t>abs(<int>byte_at(low, 0) - ZERO), at = 0
+    if number_of(low) + 1 < number_of(high):
+        position_step(low, 1, into)
+        return True
+    while at < min(low.size, high.size) and low.bytes[at] == high.bytes[at]:
+        at += 1
+    if at == low.size:
+        return count_down(high, at, into)
+    if at >= number_size and byte_at(low, at) + 1 < byte_at(high, at):
+        return with_last_byte(low, at, (byte_at(low, at) + byte_at(high, at)) // 2, into)
+    return count_up(low, max(at + 1, number_size), into)

@@ -119,8 +119,8 @@ cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending)
 
 cdef bint record_put(Stream* s, const RecordKey* key, const void* value, uint32_t size) noexcept nogil
 cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil
-# Drops all records with this prefix.
-cdef bint records_drop(Stream* s, const RecordKey* prefix) noexcept nogil
+# The first `count` records with this prefix. There must be that many.
+cdef bint records_drop(Stream* s, const RecordKey* prefix, uint64_t count) noexcept nogil
 # Creates the stream if necessary.
 cdef bint head_put(Stream* s) noexcept nogil
 cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil

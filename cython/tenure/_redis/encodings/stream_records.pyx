@@ -10,7 +10,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.keyspace_events cimport announce
 from tenure._store.codec cimport Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
-from tenure._store.effects cimport drop_element, may_have, put_element
+from tenure._store.effects cimport drop_element, drop_range, may_have, put_element
 from tenure._store.elements cimport TYPE_STREAM, element_find, elements_below, walk_element, walk_seek, walk_select
 from tenure._store.keyspace_events cimport NOTIFY_STREAM
 
@@ -310,7 +310,7 @@ cdef bint group_drop(Stream* s, Key name) noexcept nogil:
         return not s.call.full
     for kind in range(<uint32_t>CONSUMER_RECORD, <uint32_t>HELD_RECORD + 1):
         prefix = group_key(<Kind>kind, group.number)
-        if not records_drop(s, &prefix):
+        if not records_drop(s, &prefix, records_count(s, &prefix)):
             return False
     return drop_named(s, kind_key(GROUP_RECORD), name)
 
@@ -358,15 +358,10 @@ cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil:
     return drop(s, bytes_of(key))
 
 
-cdef bint records_drop(Stream* s, const RecordKey* prefix) noexcept nogil:
-    cdef Element element
-    cdef Walk w
-    records_seek(s, prefix, &w)
-    while record_at(&w, prefix, &element):
-        if not drop(s, element.key):
-            return False
-        records_seek(s, prefix, &w)
-    return True
+cdef bint records_drop(Stream* s, const RecordKey* prefix, uint64_t count) noexcept nogil:
+    cdef bint done = changed(s.call, drop_range(&s.call.store.head, s.call.database, s.key, records_below(s, prefix), count))
+    s.item = find_key(s.call, s.key)
+    return done
 
 
 cdef bint head_put(Stream* s) noexcept nogil:
