@@ -11,7 +11,7 @@ The texts of the errors are those that clients know from Redis.
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, memset, strlen
 
@@ -297,8 +297,10 @@ cdef RespState resp_parse(
             p, data, size, &number, b"Protocol error: too big mbulk count string", b"Protocol error: invalid multibulk length")
         if state != RESP_REQUEST:
             return state
-        if number > <int64_t>limits.arguments:
+        if number > INT32_MAX:
             return fail(p, b"Protocol error: invalid multibulk length")
+        if number > <int64_t>limits.arguments:
+            return fail(p, b"Protocol error: invalid multibulk length: too many arguments, so split the command")
         if not authenticated and number > RESP_UNAUTHENTICATED_ARGUMENTS:
             return fail(p, b"Protocol error: unauthenticated multibulk length")
         p.argument_bytes = -1

@@ -117,7 +117,7 @@ def test_requests_before_a_fault_are_kept() -> None:
 def test_limits() -> None:
     parser = RequestParser(arguments=2, argument_bytes=10, request_bytes=40)
     assert parser.feed(encode([b"a", b"b" * 10])) == [[b"a", b"b" * 10]]
-    with pytest.raises(ProtocolError, match="invalid multibulk length"):
+    with pytest.raises(ProtocolError, match="invalid multibulk length: too many arguments"):
         parser.feed(b"*3\r\n")
     with pytest.raises(ProtocolError, match="above max_unit_bytes"):
         RequestParser(argument_bytes=10).feed(b"*1\r\n$11\r\n")

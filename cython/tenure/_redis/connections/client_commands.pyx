@@ -34,7 +34,7 @@ cdef bint set_name(Client* c, const Key* name) noexcept nogil:
         error(&c.output, b"ERR Client names cannot contain spaces, newlines or special characters.")
         return False
     if name.size > NAME_BYTES:
-        error(&c.output, b"ERR the client name is too long")
+        error(&c.output, b"ERR the client name is too long: use at most 128 bytes")
         return False
     memcpy(c.name, name.bytes, name.size)
     c.name_size = name.size
